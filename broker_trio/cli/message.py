@@ -8,7 +8,7 @@ from typing import Any, Final
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
@@ -24,7 +24,8 @@ from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When
 from broker_trio.cli.consume.lite_topics import open_lite_topic, report_damaged
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.messages import LATEST_MS
+from broker_trio.client.admin.messages import COUNT_DEFAULT, LATEST_MS
+from broker_trio.client.admin.partial import report_right
 from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.options import Options
 from broker_trio.model.message import MessageExt
@@ -123,7 +124,7 @@ def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: b
     "--max",
     "count_max",
     type=count_type,
-    default=64,
+    default=COUNT_DEFAULT,
     show_default=True,
     help="Maximum number of messages to show.",
 )
@@ -148,12 +149,13 @@ def query(
         raise click.UsageError("give a KEY, or --since TIME")
     begin = begin_ms or 0
     end = LATEST_MS if end_ms is None else end_ms
+    chosen = count_max if was_typed("count_max") else None
 
     async def work(cluster: Cluster) -> list[MessageExt]:
         messages = cluster.admin.messages
         if key is None:
-            return await messages.by_time(topic, begin, end, count_max)
-        found = await messages.by_key(topic, key, begin_ms=begin, end_ms=end, count_max=count_max)
+            return await messages.by_time(topic, begin, end, chosen)
+        found = await messages.by_key(topic, key, begin_ms=begin, end_ms=end, count_max=chosen)
         if not found:
             await hint_at_offset_id(cluster, key, target)
         return found
@@ -231,6 +233,8 @@ def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json:
     message is derived from its offsets, retries and dead letters.
     """
     way = run(target, lambda cluster: way_of(cluster, target, message_id, topic))
+    if way["groups_refused"]:
+        report_right("groups", f"this account lacks Get on {way['groups_refused']} of them")
     print_result(way, partial(print_way, way), as_json=as_json)
 
 
@@ -262,8 +266,6 @@ def print_way(way: dict[str, Any]) -> None:
     columns = ("group", Column("verdict", "whole"), "group offset", "message offset", "detail")
     click.echo()
     print_table("", columns, groups, empty=empty)
-    if way["groups_refused"]:
-        click.echo(f"not shown, for lack of the right Get: {way['groups_refused']} of its groups")
     if absence := explain_absence(way):
         click.echo(absence)
     if way["advice"]:

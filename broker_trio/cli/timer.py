@@ -6,8 +6,10 @@ import click
 from msgspec.structs import asdict
 
 from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.confirmation import was_typed
 from broker_trio.cli.common.names import TopicName
 from broker_trio.cli.common.output import Column, print_result, print_table
+from broker_trio.client.admin.partial import qualify, report_limit
 from broker_trio.ops.actions.timers import cancel_timers, cancelled_text
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import now_ms, one_line, span_text, time_text
@@ -20,10 +22,6 @@ if TYPE_CHECKING:
 @click.group()
 def timer() -> None:
     """Count, list and cancel timer messages."""
-
-
-def _problem_lines(problems: dict[str, str]) -> list[str]:
-    return [one_line(f"not counted: {name}: {why}") for name, why in problems.items()]
 
 
 @timer.command()
@@ -45,9 +43,8 @@ def status(*, target: ClusterTarget, as_json: bool) -> None:
     }
     print_result(
         {"brokers": brokers, "problems": problems},
-        (lambda: print_table("", ("topic", "broker", "pending"), rows)) if rows else "no timers",
+        lambda: print_table("", ("topic", "broker", "pending"), rows, empty="no timers"),
         *late,
-        *_problem_lines(problems),
         as_json=as_json,
     )
 
@@ -67,8 +64,11 @@ def list_timers(
     *, topic: str | None, key: str | None, count: int, target: ClusterTarget, as_json: bool
 ) -> None:
     """List the pending timers that are due first."""
-    lists, problems = run(target, lambda cluster: timers_of(cluster, topic, key, count))
+    lists, problems = run(target, lambda cluster: timers_of(cluster, topic, key, count + 1))
     timers = due_first(lists, count)
+    if sum(len(each.timers) for each in lists.values()) > count:
+        reason = f"there are more than these first {count}"
+        report_limit("timers", reason, is_chosen=was_typed("count"))
     total = sum(sum(each.pending.values()) for each in lists.values())
     now = now_ms()
     columns = ("due", "in", "topic", Column("message id", "whole"), "tag", "keys", "broker")
@@ -84,11 +84,13 @@ def list_timers(
         )
         for one in timers
     ]
+    summary = f"{len(timers)} of {total} pending timers"
+    if key is not None and not timers:
+        summary = f"none of {total} pending timers matches"
     print_result(
         {"timers": list(map(asdict, timers)), "pending": total, "problems": problems},
         *([lambda: print_table("", columns, rows)] if rows else []),
-        f"{len(timers)} of {total} pending timers",
-        *_problem_lines(problems),
+        qualify(summary),
         as_json=as_json,
     )
 

@@ -9,11 +9,12 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.output import Styled, print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.errors import ClientError
 from broker_trio.ops.actions.transactions import apply_decision, plan_decision
-from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.advice import failure_after, next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.text import one_line, span_text
+from broker_trio.ops.text import span_text
 from broker_trio.ops.views.pending import undecided_of
 
 COLUMNS: Final = ("message id", "broker", "topic", "producer group", "age", "checks", "state")
@@ -47,10 +48,10 @@ def list_undecided(*, group: str | None, target: ClusterTarget, as_json: bool) -
         )
         for one in found
     ]
+    empty = "no undecided transactions" + (f" of producer group {group}" if group else "")
     print_result(
         {"transactions": list(map(msgspec.structs.asdict, found)), "problems": problems},
-        (lambda: print_table("", COLUMNS, rows)) if rows else "no undecided transactions",
-        *(one_line(f"{name}: {text}") for name, text in problems.items()),
+        lambda: print_table("", COLUMNS, rows, empty=empty),
         as_json=as_json,
     )
 
@@ -66,11 +67,14 @@ def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json
         transactions = cluster.admin.transactions
         resumed = list[str]()
         asked = await transactions.undecided(group)
-        for each in asked.some().values():
-            for one in each.transactions:
-                if one.given_up and message_id in {None, one.message_id}:
-                    await transactions.resume(one)
-                    resumed.append(one.message_id)
+        try:
+            for each in asked.answers.values():
+                for one in each.transactions:
+                    if one.given_up and message_id in {None, one.message_id}:
+                        await transactions.resume(one)
+                        resumed.append(one.message_id)
+        except ClientError as error:
+            raise failure_after(error, target, f"resumed so far: {len(resumed)}") from error
         if message_id is not None and not resumed:
             asked.raise_first_error()
             raise Failure(
@@ -78,7 +82,6 @@ def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json
                 next_command("broker-trio transaction list", target),
             )
         print_result({"resumed": resumed}, f"resumed {len(resumed)}", as_json=as_json)
-        asked.done()
 
     run(target, work)
 

@@ -5,13 +5,11 @@ mode `permissive` still allows. `connections_watch` is the query of `client list
 `client list --plaintext`.
 """
 
-from collections.abc import Mapping
 from typing import Any
 
 import click
 import msgspec
-from rich.console import Group, RenderableType
-from rich.text import Text
+from rich.console import RenderableType
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
 from broker_trio.cli.common.output import Column, make_table, print_result, print_table
@@ -19,7 +17,7 @@ from broker_trio.cli.common.watch import Moved, Watch
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.text import age_text, now_ms, one_line
+from broker_trio.ops.text import age_text, now_ms
 from broker_trio.ops.views.accounts import merge_denials, problems_of, reports_of
 
 
@@ -64,13 +62,8 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
         lambda: print_table("", ("account", *keys, "last"), rows, empty="no would-be denials"),
         *([f"the last server began to record them {age_text(max(noting), now)}"] if noting else []),
         *([f'auth.mode is "disabled", so nothing is recorded, at {", ".join(off)}'] if off else []),
-        *problem_lines(problems_of(asked)),
         as_json=as_json,
     )
-
-
-def problem_lines(problems: Mapping[str, str]) -> list[str]:
-    return [one_line(f"no report: {problem}") for problem in problems.values()]
 
 
 def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
@@ -92,7 +85,6 @@ def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
         columns = (Column("address", "whole"), "account", "client id", Column("at", "whole"))
         without = "without TLS; refused ones are logged as tls.plaintext_refused"
         empty = f"no client is connected {'with TLS' if tls else without}"
-        problems = map(Text, problem_lines(tree["problems"]))
-        return Group(make_table("", columns, rows, empty=empty), *problems)
+        return make_table("", columns, rows, empty=empty)
 
     return Watch(poll, lambda tree: tree, table)

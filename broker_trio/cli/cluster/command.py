@@ -145,7 +145,7 @@ def nameservers(*, target: ClusterTarget, as_json: bool) -> None:
     ]
     columns = (Column("nameserver", "whole"), "brokers", "topics", "compared")
     print_result({"nameservers": rows}, lambda: print_table("", columns, shown), as_json=as_json)
-    if not as_json and all("error" in row for row in rows):
+    if all("error" in row for row in rows):
         raise Failure("no nameserver responded", "broker-trio doctor")
 
 

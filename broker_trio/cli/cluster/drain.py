@@ -6,6 +6,7 @@ from broker_trio.cli.common.confirmation import Confirmation, deleting_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import fact_lines, print_result
 from broker_trio.client.admin.admin import Admin
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.problems import NoSuchBroker
 from broker_trio.ops.actions.consent import Consent
 
@@ -27,7 +28,8 @@ def drain(*, broker: str, keep_keys: bool, confirmation: Confirmation) -> None:
     drained until `undrain`, or until it registers a change with the nameservers.
 
     Its ordering keys go to the other brokers until `undrain`, which is refused while keys have
-    unread messages. With --yes this also frees the keys of a broker that is lost for good.
+    unread messages. With --yes this also frees the keys of a broker that is lost for good, and
+    other commands then no longer miss that broker.
     """
     _let_write(confirmation, broker, writable=False, moves_keys=not keep_keys)
 
@@ -66,7 +68,11 @@ async def _require_known(admin: Admin, broker: str) -> None:
     try:
         await admin.brokers.masters(broker=broker)
     except NoSuchBroker:
-        for topic in await admin.topics.names():
+        with allow_partial() as omissions:
+            topics = await admin.topics.names()
+        if broker in omissions.brokers:
+            return
+        for topic in topics:
             if broker in ((await admin.topics.route(topic)).key_queues or {}):
                 return
         raise

@@ -9,6 +9,7 @@ from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.loss.holdings import AllHoldings, Holdings
 from broker_trio.client.admin.loss.wording import describe_new_groups, describe_topic
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import escape_controls, now_ms, time_text
 
@@ -28,6 +29,8 @@ def holdings(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
         return await AllHoldings(cluster.calls, cluster.nameservers).of(broker, now_ms())
 
     found = run(target, work)
+    silent = [address for address, is_writable in found.writable.items() if is_writable is None]
+    report_problems({f"nameserver {address}": f"it does not show {broker}" for address in silent})
     tree = {**msgspec.structs.asdict(found), "reasons": list_reasons(found)}
     print_result(tree, lambda: print_holdings(broker, found), as_json=as_json)
 

@@ -15,6 +15,7 @@ from click.shell_completion import CompletionItem
 from broker_trio.cli.common.cluster_options import target_of
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.model.names import check_group, check_topic
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
@@ -32,7 +33,8 @@ def offered(ctx: click.Context, names: Names, incomplete: str) -> list[Completio
     """Names of the cluster that begin with the typed text."""
 
     async def work(cluster: Cluster) -> list[str]:
-        return await names(cluster.admin)
+        with allow_partial():  # Some suggestions are better than none.
+            return await names(cluster.admin)
 
     try:
         found = run(target_of(ctx, COMPLETE_S), work)

@@ -12,7 +12,7 @@ from typing import Any, Final
 import click
 import msgspec
 
-from broker_trio.client.admin.partial import Omission, allow_partial, list_reported
+from broker_trio.client.admin.partial import Omission, Omissions, allow_partial, list_reported
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import escape_controls
 
@@ -53,4 +53,12 @@ def reporting_omissions(*, as_json: bool) -> Iterator[None]:
         return
     if as_json and click.get_current_context().meta.get(IN_JSON) != list(omissions):
         click.echo(msgspec.json.encode({JSON_KEY: list(omissions)}))
-    raise Failure("the answer is incomplete", "broker-trio status" if omissions.brokers else "")
+    raise Failure("the answer is incomplete", _advise(omissions))
+
+
+def _advise(omissions: Omissions) -> str:
+    if omissions.brokers:
+        return "broker-trio status"
+    if any(one.kind == "limit" for one in omissions):
+        return "narrow the search, or set the limit yourself: see --help"
+    return "broker-trio whoami"

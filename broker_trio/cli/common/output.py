@@ -18,6 +18,7 @@ import msgspec
 
 from broker_trio.cli.common.omissions import with_omissions
 from broker_trio.cli.common.widths import fit, total, widths_of
+from broker_trio.client.admin.partial import qualify
 from broker_trio.ops.text import escape_controls, one_line
 
 if TYPE_CHECKING:
@@ -110,7 +111,7 @@ def make_table(
     from rich.text import Text  # noqa: PLC0415
 
     if not rows and empty:
-        return Text(escape_controls(empty))
+        return Text(escape_controls(qualify(empty)))
     named = [each if isinstance(each, Column) else Column(each) for each in columns]
     cells = [[_cell(cell) for cell in row] for row in rows]
     numeric = []

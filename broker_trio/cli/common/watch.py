@@ -17,15 +17,17 @@ from typing import Any, Final, Generic, TypeVar, cast, final
 
 import click
 import trio
-from rich.console import RenderableType
+from rich.console import Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.omissions import describe_omissions, with_omissions
 from broker_trio.cli.common.output import console, draw, print_json, print_result
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import Omission, allow_partial, report, report_problems
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import failure_of
@@ -139,8 +141,13 @@ def show(options: WatchOptions, watch: Watch[T]) -> None:
         return
     streams.end_with_reader()
     screen = PrintedLines() if as_json or not sys.stdout.isatty() else WatchScreen()
+    lacking: list[Omission] = []  # in the latest poll, which decides on the exit code
     with suppress(KeyboardInterrupt), screen:
-        run(options.target, lambda cluster: _repeat_view(cluster, options, watch, screen, every_s))
+        run(
+            options.target,
+            lambda cluster: _repeat_view(cluster, options, watch, screen, every_s, lacking),
+        )
+    report(*lacking)
 
 
 async def _repeat_view(
@@ -149,21 +156,29 @@ async def _repeat_view(
     watch: Watch[T],
     screen: "PrintedLines | WatchScreen",
     every_s: float,
+    lacking: list[Omission],
 ) -> None:
     moved = Moved()
     polls = 0
     while True:
         began = trio.current_time()
-        try:
-            value = await watch.poll(cluster)
-        except BrokerTrioError as error:
-            failure = failure_of(error, options.target, changes=False)
-            if not polls or not isinstance(failure, Failure):
-                raise
-            screen.failed(failure.message, as_json=options.as_json)
-        else:
-            moved.poll(began, watch.numbers(value))
-            screen.show(watch.to_json(value) if options.as_json else watch.as_table(value, moved))
+        with allow_partial() as omissions:
+            try:
+                value = await watch.poll(cluster)
+            except BrokerTrioError as error:
+                failure = failure_of(error, options.target, changes=False)
+                if not polls or not isinstance(failure, Failure):
+                    raise
+                screen.failed(failure.message, as_json=options.as_json)
+                report_problems({"the last poll": failure.message})
+            else:
+                moved.poll(began, watch.numbers(value))
+                if options.as_json:
+                    screen.show(with_omissions(watch.to_json(value)))
+                else:
+                    lines = [Text(line, style="red") for line in describe_omissions(omissions)]
+                    screen.show(Group(watch.as_table(value, moved), *lines))
+        lacking[:] = omissions
         polls += 1
         if polls == options.times:
             return

@@ -27,7 +27,7 @@ from broker_trio.model.names import CONSUME_GROUP
 from broker_trio.model.plurals import counted
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
+from broker_trio.ops.errors import Failure, SafetyRefusal, after_partial_work, sole_error
 
 
 @click.command()
@@ -98,7 +98,7 @@ def consume(
             requests = LiteRequests(cluster.nameservers, topic, reader, follow=follow)
             await print_lite_topic(reader, requests, starts, wanted, printing, follow=follow)
             return
-        queues = readable(topic, await cluster.nameservers.route(topic))
+        queues = await cluster.admin.brokers.readable_queues(topic)
         addresses = QueueAddresses(cluster.nameservers, topic)
         readers = [
             QueueReader(calls, addresses, queue, address, wanted)
@@ -114,6 +114,12 @@ def consume(
         if not follow:
             raise
         return
+    except Failure as failure:
+        if printing.printed:
+            raise after_partial_work(
+                failure, f"{printing.printed} messages were printed"
+            ) from failure
+        raise
     if not as_json and sys.stderr.isatty():
         click.echo(f"{printing.printed} messages", err=True)
 

@@ -6,13 +6,14 @@ queue ends at the offset that was its end at the beginning.
 """
 
 from collections.abc import Callable
-from functools import partial
 from typing import Final
 
+import click
 import trio
 
 from broker_trio.cli.consume.outage import IDLE_S, ReadOutage, is_lasting_refusal
 from broker_trio.cli.consume.printing import Printing, make_matcher
+from broker_trio.client.admin.partial import list_reported, report_problems
 from broker_trio.client.consume.group_calls import GroupCalls, Pulled, readable
 from broker_trio.client.consume.tag_filter import EVERYTHING, Filter
 from broker_trio.client.errors import BrokerRefused, NoAnswer, NoRoute, Unreachable
@@ -21,6 +22,7 @@ from broker_trio.model.errors import BodyUnreadable, ClientError
 from broker_trio.model.message import MessageExt
 from broker_trio.model.names import CONSUME_GROUP
 from broker_trio.model.route import MessageQueue
+from broker_trio.ops.text import escape_controls
 
 HOLD_MS: Final = 15_000
 
@@ -63,6 +65,7 @@ class QueueReader:
         self._calls = calls
         self._addresses = addresses
         self._queue = queue
+        self.broker_name = queue.broker_name
         self._address = address
         self._wanted = wanted
         self._offset = 0  # The next pull begins here.
@@ -177,16 +180,47 @@ async def read_queues(
     """Read all queues concurrently, after each has found its start offset.
 
     One queue alone may reach --count, and the next run must still find an offset in all of them.
+    A broker that does not respond is reported, and the others are read.
     """
-    async with trio.open_nursery() as nursery:
-        for reader in readers:
-            nursery.start_soon(partial(reader.begin, from_first, follow=follow, commit=commit))
+    started = await _begin_all(readers, from_first, follow=follow, commit=commit)
+    if follow:  # A command names what it has missed at its end, which this one may never reach.
+        for omission in list_reported():
+            click.echo(escape_controls(f"warning: not followed: {omission.text}"), err=True)
     async with trio.open_nursery() as nursery:
 
         async def read(reader: QueueReader) -> None:
-            await reader.read(printing, follow=follow, commit=commit)
+            try:
+                await reader.read(printing, follow=follow, commit=commit)
+            except (Unreachable, NoAnswer) as error:
+                if follow:
+                    raise
+                report_problems({reader.broker_name: error})
             if printing.done:
                 nursery.cancel_scope.cancel()
 
-        for reader in readers:
+        for reader in started:
             nursery.start_soon(read, reader)
+
+
+async def _begin_all(
+    readers: list[QueueReader], from_first: bool, *, follow: bool, commit: bool
+) -> list[QueueReader]:
+    """Return the readers that have found their start offset. Raises if no broker responds."""
+    started: set[QueueReader] = set()
+    silent: dict[str, ClientError] = {}
+
+    async def begin(reader: QueueReader) -> None:
+        try:
+            await reader.begin(from_first, follow=follow, commit=commit)
+        except (Unreachable, NoAnswer) as error:
+            silent[reader.broker_name] = error
+        else:
+            started.add(reader)
+
+    async with trio.open_nursery() as nursery:
+        for reader in readers:
+            nursery.start_soon(begin, reader)
+    if silent and not started:
+        raise next(iter(silent.values()))
+    report_problems(silent)
+    return [reader for reader in readers if reader in started]

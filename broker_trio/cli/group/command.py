@@ -18,11 +18,11 @@ from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch
 from broker_trio.cli.group.changes import allow, bar, change, create, delete, print_configs
 from broker_trio.cli.group.pause import pause, resume
 from broker_trio.cli.group.why import why
-from broker_trio.cli.topic.command import problem_lines
 from broker_trio.cli.topic.lite import lite_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.groups import is_hidden, listed_in
 from broker_trio.client.admin.offsets import Lag, behind
+from broker_trio.client.admin.partial import qualify
 from broker_trio.client.admin.problems import reasons
 from broker_trio.model.names import is_retry
 from broker_trio.ops.connection.run import ClusterTarget, run
@@ -48,12 +48,6 @@ for subcommand in (create, change, delete, bar, allow, pause, resume, why):
     group.add_command(subcommand)
 
 
-def say_problems(problems: Mapping[str, str]) -> None:
-    """Name on stderr the brokers without a response: the list on stdout lacks their groups."""
-    for broker, problem in problems.items():
-        click.echo(f"no response from {broker}: {problem}", err=True)
-
-
 # -- reading --------------------------------------------------------------------------------------
 
 
@@ -68,13 +62,11 @@ def list_groups(*, system: bool, target: ClusterTarget, as_json: bool) -> None:
 
     async def poll(cluster: Cluster) -> tuple[list[str], dict[str, str]]:
         asked = await cluster.admin.groups.tables()
-        return listed_in(asked.some().values(), system=system), reasons(asked.problems)
+        return listed_in(asked.answers.values(), system=system), reasons(asked.problems)
 
     groups, problems = run(target, poll)
-    if not as_json:
-        say_problems(problems)
-        if not groups:
-            click.echo("no group yet", err=True)
+    if not groups and not as_json:
+        click.echo(qualify("no group yet"), err=True)
     tree = {"groups": groups, **({"problems": problems} if problems else {})}
     print_result(tree, *groups, as_json=as_json)
 
@@ -96,7 +88,6 @@ def describe(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     if not as_json:
         for line in attribute_lines(asked.answers):
             click.echo(line)
-        say_problems(problems)
 
 
 @group.command()
@@ -195,10 +186,9 @@ def lag_table(lags: Mapping[str, Lag], moved: Moved, *, show_all: bool = True) -
     shown = (0, 1, 2, 3, *(7,) * is_popped, *(8,) * has_dead, *(4, 5) * moved.moving, 6)
     rows = [tuple(row[at] for at in shown) for row in rows]
     columns = tuple(columns[at] for at in shown)
-    problems = next((each.problems for each in lags.values()), {})
     empty = f"{next(iter(lags))} has not" if len(lags) == 1 else "no group has"
     table = make_table("", columns, rows, empty=f"{empty} consumed anything")
-    return Group(table, *pause_lines(lags), *problem_lines(problems))
+    return Group(table, *pause_lines(lags))
 
 
 def with_balances(
@@ -272,8 +262,7 @@ def queues_table(lags: Mapping[str, Lag], moved: Moved, *, show_all: bool = True
     shown = (*range(7), *(9, 10) * is_popped, *(7,) * moved.moving, 8)
     rows = [tuple(row[at] for at in shown) for row in rows]
     columns = tuple(columns[at] for at in shown)
-    problems = next((each.problems for each in lags.values()), {})
-    return Group(make_table("", columns, rows), *pause_lines(lags), *problem_lines(problems))
+    return Group(make_table("", columns, rows), *pause_lines(lags))
 
 
 def lag_cell(messages: int) -> Styled:

@@ -19,6 +19,7 @@ from broker_trio.cli.topic.changes import change, create, delete
 from broker_trio.cli.topic.lite import lite
 from broker_trio.cli.topic.replay import replay
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import qualify
 from broker_trio.client.admin.replica_names import fetch_replica_names
 from broker_trio.model.errors import ClientError
 from broker_trio.model.route import MASTER_ID, TopicRouteData
@@ -73,7 +74,7 @@ def list_topics(*, system: bool, long: bool, options: WatchOptions) -> None:
         return
     topics = run(target, lambda cluster: names_of(cluster, target, system=system))
     if not topics and not options.as_json:
-        click.echo("no topic yet", err=True)
+        click.echo(qualify("no topic yet"), err=True)
     print_result({"topics": topics}, *topics, as_json=options.as_json)
 
 
@@ -151,7 +152,7 @@ def queue_numbers(state: "TopicState") -> Mapping[str, float]:
 
 
 def state_table(name: str, found: TopicDescription, moved: Moved) -> RenderableType:
-    """Draw the topic's queues as a table, with its retention and problems below."""
+    """Draw the topic's queues as a table, with its retention and attributes below."""
     state = found.state
     if found.settings is None:
         notes = ["its attributes were not checked"]
@@ -179,9 +180,7 @@ def state_table(name: str, found: TopicDescription, moved: Moved) -> RenderableT
     if not moved.moving:
         rows = [(*row[:5], row[6]) for row in rows]
         columns = ("broker", "queue", "min", "max", "messages", "last stored")
-    return Group(
-        make_table(title, columns, rows), *map(Text, notes), *problem_lines(state.problems)
-    )
+    return Group(make_table(title, columns, rows), *map(Text, notes))
 
 
 def problem_lines(problems: Mapping[str, str]) -> list[RenderableType]:
@@ -199,6 +198,7 @@ def route(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     """Show which brokers have the topic, as clients see it."""
 
     async def work(cluster: Cluster) -> tuple[TopicRouteData, dict[str, str]]:
+        await cluster.admin.brokers.readable_of_topic(name)  # to report those that have left it
         found = await cluster.nameservers.route(name)
         registered = {
             address: data.broker_name

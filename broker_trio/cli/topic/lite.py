@@ -20,6 +20,7 @@ from broker_trio.cli.common.output import (
     print_table,
 )
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import report_limit
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line
@@ -90,8 +91,10 @@ def lite(
         raise click.UsageError("--largest takes neither --search nor --after")
     wanted = LiteSearch(parent, group, limit, after, search, unread_only=backlog, largest=largest)
     page = run(target, lambda cluster: search_lite_topics(cluster, wanted))
-    lines = [one_line(f"no response from {name}: {why}") for name, why in page.problems.items()]
+    lines = []
     if page.next_after is not None:
+        reason = f"there are more than these {limit}"
+        report_limit("lite topics", reason, is_chosen=was_typed("limit"))
         lines.append(one_line(f"more: {next_page_command(wanted, page.next_after, target)}"))
     print_result(
         page_to_json(page), lambda: draw(lite_table(title_of(page), page)), *lines, as_json=as_json
@@ -123,7 +126,6 @@ def list_parents(target: ClusterTarget, *, as_json: bool) -> None:
     print_result(
         parents_to_json(parents, problems),
         lambda: print_table("", columns, rows, empty="no parent of lite topics yet"),
-        *(one_line(f"no response from {name}: {why}") for name, why in problems.items()),
         as_json=as_json,
     )
 

@@ -10,7 +10,8 @@
     .accounts        accounts, rights, denials        .lite          lite topics and their parents
 
 The command line uses the same object. Every request has the deadline of `Calls`, and every change
-may be repeated. A broker that does not respond does not hide the others: see asking.py.
+may be repeated. An answer that would lack a broker raises, unless the caller allows that: see
+partial.py.
 """
 
 from typing import final

@@ -50,13 +50,17 @@ class Asked(NamedTuple, Generic[K, T]):
         self.raise_first_error()
         return self.answers
 
+    def require_any(self) -> None:
+        """Raise the first problem if no response came."""
+        if not self.answers:
+            self.raise_first_error()
+
     def partial(self) -> dict[K, T]:
         """The responses that came, after reporting the others as omissions (partial.py).
 
         Raises the first problem if none came, and `PartialAnswer` outside `allow_partial`.
         """
-        if not self.answers:
-            return self.all()
+        self.require_any()
         report_problems({str(key): problem for key, problem in self.problems.items()})
         return self.answers
 

@@ -23,11 +23,16 @@ from broker_trio.client.admin.problems import BrokerAbsent, NoSuchBroker
 from broker_trio.client.admin.replica_names import find_replica
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import ClientError, NoRoute, NotAllowed
-from broker_trio.client.routes.nameservers import Nameservers, masters, readable_address
+from broker_trio.client.routes.nameservers import (
+    Nameservers,
+    masters,
+    read_queues,
+    readable_address,
+)
 from broker_trio.model.addresses import host_of, port_of
 from broker_trio.model.key_queues import has_key_queues
 from broker_trio.model.parse.addresses import is_ip
-from broker_trio.model.route import MASTER_ID, BrokerData, TopicRouteData
+from broker_trio.model.route import MASTER_ID, BrokerData, MessageQueue, TopicRouteData
 from broker_trio.wire.bodies.route import ClusterInfo
 
 T = TypeVar("T")
@@ -134,27 +139,29 @@ class Brokers:
         `NoSuchBroker` if no broker is registered, and `NoRoute` if none has the topic.
         """
         if topic:
-            return await self._expected_for_topic(topic, needs_master=needs_master)
+            route, absent = await self._fetch_route(topic)
+            return _choose_addresses(route.broker_datas, absent, needs_master=needs_master)
         info = await self._nameservers.cluster_info()
         if not info.broker_addr_table:
             raise NoSuchBroker("no broker is registered", ())
         registered = info.broker_addr_table.values()
         return _choose_addresses(registered, await self.absent(info), needs_master=needs_master)
 
-    async def _expected_for_topic(self, topic: str, *, needs_master: bool) -> ExpectedBrokers:
+    async def _fetch_route(self, topic: str) -> tuple[TopicRouteData, list[str]]:
+        """The topic's route, and the absent brokers that may have the topic."""
         # Nameservers do not remember who had a topic of retries, of dead letters or of the system.
         is_remembered = has_key_queues(topic)
         try:
             route = await self._nameservers.route(topic)
         except NoRoute:
             if not is_remembered:  # Callers take such a topic without a route for an empty one.
-                report_problems({name: BrokerAbsent(name) for name in await self.absent()})
+                await self.report_absent()
             raise
         unregistered = set(route.key_queues or ()) - {one.broker_name for one in route.broker_datas}
         absent = await self.absent() if unregistered or not is_remembered else []
         if is_remembered:
             absent = [name for name in absent if name in unregistered]
-        return _choose_addresses(route.broker_datas, absent, needs_master=needs_master)
+        return route, absent
 
     async def read_each(
         self,
@@ -226,10 +233,21 @@ class Brokers:
         return masters(await self._nameservers.route(topic))
 
     async def readable_of_topic(self, topic: str) -> dict[str, str]:
-        """The addresses to read the topic from, by broker name. Raises `NoRoute`."""
-        route = await self._nameservers.route(topic)
-        return {
-            data.broker_name: address
-            for data in route.broker_datas
-            if (address := readable_address(data))
-        }
+        """The addresses to read the topic from, by broker name.
+
+        Reports absent brokers. Raises `NoRoute`.
+        """
+        addresses, missing = await self.expected(topic)
+        report_problems(missing)
+        return addresses
+
+    async def readable_queues(self, topic: str) -> dict[MessageQueue, str]:
+        """The queues that may be read, with their addresses; otherwise as `readable_of_topic`."""
+        route, absent = await self._fetch_route(topic)
+        addresses, missing = _choose_addresses(route.broker_datas, absent, needs_master=False)
+        report_problems(missing)
+        return {queue: addresses[queue.broker_name] for queue in read_queues(topic, route)}
+
+    async def report_absent(self, info: ClusterInfo | None = None) -> None:
+        """Report the `absent` brokers, for an answer that covers only the registered ones."""
+        report_problems({name: BrokerAbsent(name) for name in await self.absent(info)})

@@ -90,7 +90,8 @@ def known(
     """The group's configurations. Without any, raises `NoSuchGroup` or the first problem."""
     if not asked.answers and not asked.problems:
         raise NoSuchGroup(group, len(masters))
-    return asked.some()
+    asked.require_any()
+    return asked.answers
 
 
 def _change_attributes(
@@ -124,9 +125,8 @@ def _attribute_changes(present: Mapping[str, str], wanted: Mapping[str, str]) ->
     }
 
 
-# Requests to several masters give an `Asked`: their `answers` and their errors (`problems`), by
-# broker name. Its `some()` returns the results, and raises only if all masters failed. Its `done()`
-# raises if any failed. `with_plain_arguments` turns arguments such as enums into builtin values.
+# Requests to several brokers give an `Asked`: their `answers` and their errors (`problems`), by
+# broker name. `with_plain_arguments` turns arguments such as enums into builtin values.
 @final
 @with_plain_arguments
 class Groups:
@@ -140,7 +140,7 @@ class Groups:
     # -- reading ----------------------------------------------------------------------------------
 
     async def tables(self) -> Asked[str, GroupTable]:
-        """Every group of every master, by broker name."""
+        """Every group of every broker, by broker name."""
 
         async def one(address: str) -> GroupTable:
             response = await self._calls.ask(
@@ -155,21 +155,22 @@ class Groups:
             }
             return GroupTable(body.subscription_group_table, barred)
 
-        return await ask_each(await self._brokers.masters(), one)
+        return await self._brokers.read_each(one)
 
     async def names(self, *, system: bool = False) -> list[str]:
         """All groups, sorted; without `system` only those of users."""
-        return listed_in((await self.tables()).some().values(), system=system)
+        return listed_in((await self.tables()).answers.values(), system=system)
 
     async def configs(self, group: str) -> dict[str, SubscriptionGroupConfig]:
-        """The group's configuration on each master that has it. Raises `NoSuchGroup`."""
-        return (await self.asked(group)).some()
+        """The group's configuration on each broker that has it. Raises `NoSuchGroup`."""
+        return (await self.asked(group)).answers
 
     async def asked(self, group: str) -> Asked[str, SubscriptionGroupConfig]:
-        """As `configs`, with the errors of masters that did not respond. Raises `NoSuchGroup`."""
-        masters = await self._brokers.masters()
-        found = await self._present(group, masters)
-        known(group, found, masters)  # only to raise if no master has reported the group
+        """As `configs`, with the errors of the brokers that were missed. Raises `NoSuchGroup`."""
+        asked = await self._brokers.read_each(partial(self.config_at, group))
+        configs = {name: config for name, config in asked.answers.items() if config is not None}
+        found = Asked(configs, asked.problems)
+        known(group, found, asked.answers)  # only to raise if no broker has reported the group
         return found
 
     async def _present(
@@ -196,17 +197,17 @@ class Groups:
         return decode_group_config(response.body, response.serialize)
 
     async def topics_of(self, group: str) -> list[str]:
-        """The topics that the group subscribes to now or has offsets in, on any master."""
-        asked = await self._ask_topics(group)
-        return sorted({topic for topics in asked.some().values() for topic in topics})
+        """The topics that the group subscribes to now or has offsets in, on any broker."""
+        asked = await self._brokers.read_each(partial(self._topics_at, group))
+        return sorted({topic for topics in asked.answers.values() for topic in topics})
+
+    async def _topics_at(self, group: str, address: str) -> list[str]:
+        header = QueryTopicsByConsumerRequestHeader(group=group)
+        response = await self._calls.ask(address, RequestCode.QUERY_TOPICS_BY_CONSUMER, header)
+        return decode_topic_list(response.body, response.serialize).topic_list
 
     async def _ask_topics(self, group: str) -> Asked[str, list[str]]:
-        async def one(address: str) -> list[str]:
-            header = QueryTopicsByConsumerRequestHeader(group=group)
-            response = await self._calls.ask(address, RequestCode.QUERY_TOPICS_BY_CONSUMER, header)
-            return decode_topic_list(response.body, response.serialize).topic_list
-
-        return await ask_each(await self._brokers.masters(), one)
+        return await ask_each(await self._brokers.masters(), partial(self._topics_at, group))
 
     # -- changing ------------------------------------------------------------------------------
 
@@ -322,7 +323,8 @@ class Groups:
             )
         stored = {name: _drop_markers(config) for name, config in after.items()}
         if dry_run:
-            return Asked(stored, before.problems).some()
+            Asked(stored, before.problems).require_any()
+            return stored
 
         async def one(name: str) -> SubscriptionGroupConfig:
             config = after[name]
@@ -361,7 +363,7 @@ class Groups:
         names = list(found.answers)
         # No master has the group, but an earlier deletion may have left its offsets behind. The
         # request then goes to every master that responds.
-        if not names and await self.topics_of(group):
+        if not names and any((await self._ask_topics(group)).answers.values()):
             names = [name for name in masters if name not in found.problems]
         if not names:
             known(group, found, masters)  # raises `NoSuchGroup`, or the error of a silent master
@@ -446,4 +448,5 @@ class Groups:
             return bool(decode_body(response.body, response.serialize, GroupForbidden).readable)
 
         asked = await ask_each(masters, one)
-        return dict.fromkeys(asked.some(), readable) if dry_run else asked.done()
+        asked.require_any()
+        return dict.fromkeys(asked.answers, readable) if dry_run else asked.done()

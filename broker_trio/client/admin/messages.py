@@ -7,17 +7,20 @@ No group's offsets change: messages are read as group TOOLS_CONSUMER, which ever
 nothing is committed.
 """
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Final, NamedTuple, Self, final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.admin.key_search import search_key
 from broker_trio.client.admin.offsets import Offsets
-from broker_trio.client.admin.problems import ForeignMessageId, NoSuchMessage
+from broker_trio.client.admin.partial import report_limit
+from broker_trio.client.admin.problems import BadPlace, ForeignMessageId, NoSuchMessage
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.consume.group_calls import GroupCalls
-from broker_trio.client.errors import BodyUnreadable, BrokerRefused
+from broker_trio.client.errors import BodyUnreadable, BrokerRefused, NoRoute
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
@@ -27,13 +30,14 @@ from broker_trio.model.names import TOOL_GROUP, TRACE_TOPIC
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.headers.query import QueryMessageRequestHeader, ViewMessageRequestHeader
 from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
-from broker_trio.wire.records.record import decode_record, decode_records
+from broker_trio.wire.records.record import decode_record
 from broker_trio.wire.records.traces import TraceStep, decode_steps, in_order
 
 LATEST_MS: Final = (1 << 63) - 1  # the end of a time range that has no upper limit
 PORT_MAX: Final = 65_535
 RETRIES_UNLIMITED: Final = (1 << 31) - 1
 PAGE: Final = 32
+COUNT_DEFAULT: Final = 64  # the results of a search whose caller sets no limit
 TRACES_MAX: Final = 512  # trace messages that are read for one message
 TRACE_BYTES_MAX: Final = 1 << 20  # of one unpacked trace message, which any account may write
 
@@ -102,43 +106,42 @@ class Messages:
         unique: bool = False,
         begin_ms: int = 0,
         end_ms: int = LATEST_MS,
-        count_max: int = 64,
+        count_max: int | None = None,
         brokers: Mapping[str, str] | None = None,
     ) -> list[MessageExt]:
-        """The messages with this key, from every broker of the topic, oldest first.
+        """The newest `count_max` messages with this key, from all brokers, oldest first.
 
-        `unique`: the key is a producer's message id. `brokers`: the addresses to ask by name,
-        instead of the topic's. Raises `NoRoute`, and `BrokerRefused` while a broker that may have
-        such a message is still building its key index, as after a restore.
+        Without `count_max`, more than 64 make the answer partial. `unique`: the key is a producer's
+        message id. `brokers`: the addresses to ask by name, instead of the topic's. Raises
+        `NoRoute`, and `BrokerRefused` while a broker that may have such a message is still building
+        its key index, as after a restore.
         """
+        limit = COUNT_DEFAULT if count_max is None else count_max
         header = QueryMessageRequestHeader(
             topic=topic,
             key=key,
-            max_num=count_max,
+            max_num=limit + 1,  # The last one shows whether there are more.
             begin_timestamp=begin_ms,
             end_timestamp=end_ms,
             unique_key_query=unique,
         )
-
-        async def one(address: str) -> list[MessageExt]:
-            response = await self._calls.ask(
-                address,
-                RequestCode.QUERY_MESSAGE,
-                header,
-                accept=(ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND),
-            )
-            return decode_records(response.body) if response.code == ResponseCode.SUCCESS else []
-
-        asked = await ask_each(brokers or await self._brokers.readable_of_topic(topic), one)
-        found = [each for messages in asked.some().values() for each in messages]
-        # SYSTEM_BUSY comes from a broker that is building its key index, so the result may lack
-        # messages. That is an error, unless the one message with this unique key was found
-        # elsewhere.
-        if not (unique and found):
-            for problem in asked.problems.values():
-                if isinstance(problem, BrokerRefused) and problem.code == ResponseCode.SYSTEM_BUSY:
+        addresses = brokers or await self._brokers.readable_of_topic(topic)
+        asked = await ask_each(addresses, partial(search_key, self._calls, header))
+        found = _by_store_time(one.messages for one in asked.answers.values())
+        # SYSTEM_BUSY comes from a broker that is building its key index. That passes, so it is an
+        # error, unless the one message with this unique key was found elsewhere.
+        for name, problem in list(asked.problems.items()):
+            if isinstance(problem, BrokerRefused) and problem.code == ResponseCode.SYSTEM_BUSY:
+                if not (unique and found):
                     raise problem
-        return sorted(found, key=lambda each: each.store_timestamp_ms)[:count_max]
+                del asked.problems[name]
+        for name, matches in asked.partial().items():
+            if matches.cut:
+                report_limit(name, matches.cut)
+        if len(found) > limit:
+            reason = f"there are more than these newest {limit}"
+            report_limit("messages", reason, is_chosen=count_max is not None)
+        return found[max(len(found) - limit, 0) :]
 
     async def resend(self, message: MessageExt, group: str, broker: str) -> None:
         """Deliver a message of this broker to one group again, as a retry with the shortest delay.
@@ -160,7 +163,10 @@ class Messages:
         Raises `NoRoute` if the cluster has no trace topic.
         """
         steps: list[TraceStep] = []
-        for found in await self.by_key(TRACE_TOPIC, message_id, count_max=TRACES_MAX):
+        traces = await self.by_key(TRACE_TOPIC, message_id, count_max=TRACES_MAX)
+        if len(traces) == TRACES_MAX:
+            report_limit("messages", f"only the newest {TRACES_MAX} trace messages were read")
+        for found in traces:
             with suppress(BodyUnreadable):  # as `decode_steps` leaves out unreadable steps
                 steps += decode_steps(found.body_within(TRACE_BYTES_MAX), found.born_host)
         return in_order([step for step in steps if step.message_id == message_id])
@@ -191,30 +197,70 @@ class Messages:
         self, topic: str, count: int, *, queue_id: int | None = None, offset: int | None = None
     ) -> list[MessageExt]:
         """The last `count` messages of each queue, or those from `offset` on. Raises `NoRoute`."""
-        found: list[MessageExt] = []
-        for queue, address in (await self._offsets.queues(topic, queue_id)).items():
+
+        async def read(queue: MessageQueue, address: str) -> list[MessageExt]:
             low, high = await self._offsets.bounds(queue, address)
             begin = max(low, high - count) if offset is None else offset
-            if low <= begin < high:
-                found += (await self.read(queue, address, begin, count)).messages[:count]
-        return found
+            if not low <= begin < high:
+                return []
+            end = min(begin + count, high)
+            return [message async for message in self.walk(queue, address, begin, end)]
+
+        return await self._read_queues(topic, read, queue_id)
 
     async def by_time(
-        self, topic: str, begin_ms: int, end_ms: int, count_max: int
+        self, topic: str, begin_ms: int, end_ms: int, count_max: int | None = None
     ) -> list[MessageExt]:
-        """The first messages stored from `begin_ms` to `end_ms`, oldest first. Raises `NoRoute`."""
-        found: list[MessageExt] = []
-        for queue, address in (await self._offsets.queues(topic)).items():
+        """The first `count_max` messages stored from `begin_ms` to `end_ms`, oldest first.
+
+        Without `count_max`, more than 64 make the answer partial. Raises `NoRoute`.
+        """
+        limit = COUNT_DEFAULT if count_max is None else count_max
+
+        async def read(queue: MessageQueue, address: str) -> list[MessageExt]:
             begin = await self._offsets.at_time(queue, address, begin_ms)
             _, high = await self._offsets.bounds(queue, address)
-            taken = 0
+            taken: list[MessageExt] = []
             async for message in self.walk(queue, address, begin, high):
-                if message.store_timestamp_ms > end_ms or taken == count_max:
+                if message.store_timestamp_ms > end_ms or len(taken) > limit:
                     break
                 if message.store_timestamp_ms >= begin_ms:
-                    found.append(message)
-                    taken += 1
-        return sorted(found, key=lambda each: each.store_timestamp_ms)[:count_max]
+                    taken.append(message)
+            return taken
+
+        found = _by_store_time([await self._read_queues(topic, read)])
+        if len(found) > limit:
+            reason = f"there are more than these first {limit}"
+            report_limit("messages", reason, is_chosen=count_max is not None)
+        return found[:limit]
+
+    async def _read_queues(
+        self,
+        topic: str,
+        read: Callable[[MessageQueue, str], Awaitable[list[MessageExt]]],
+        queue_id: int | None = None,
+    ) -> list[MessageExt]:
+        """Read each queue, or those with this id, and report the brokers that are missed."""
+        queues = await self._brokers.readable_queues(topic)
+        if not queues:
+            raise NoRoute(topic, "none of its queues may be read")
+        wanted = [queue for queue in queues if queue_id in {None, queue.queue_id}]
+        if not wanted:
+            last = max(queue.queue_id for queue in queues)
+            raise BadPlace(f"topic {topic} has no queue {queue_id}: queue ids 0 to {last}")
+
+        async def read_broker(name: str) -> list[MessageExt]:
+            own = [queue for queue in wanted if queue.broker_name == name]
+            return [message for queue in own for message in await read(queue, queues[queue])]
+
+        names = {queue.broker_name: queue.broker_name for queue in wanted}
+        asked = await ask_each(names, read_broker)
+        return [message for messages in asked.partial().values() for message in messages]
+
+
+def _by_store_time(lists: Iterable[list[MessageExt]]) -> list[MessageExt]:
+    found = [message for messages in lists for message in messages]
+    return sorted(found, key=lambda one: (one.store_timestamp_ms, one.physical_offset))
 
 
 @final

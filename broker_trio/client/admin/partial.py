@@ -114,6 +114,12 @@ def list_reported() -> list[Omission]:
     return list(_collecting.get() or ())
 
 
+def qualify(none_found: str) -> str:
+    """Restrict a text such as "no message" to what was read, if anything has been left out."""
+    is_whole = all(one.is_chosen for one in list_reported())
+    return none_found if is_whole else f"{none_found}, as far as could be read"
+
+
 def report(*omissions: Omission) -> None:
     """Say that an answer lacks these. Raises `PartialAnswer` outside `allow_partial`."""
     collecting = _collecting.get()

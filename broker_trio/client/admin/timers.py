@@ -3,13 +3,13 @@
 Apache's brokers do not list their timers.
 """
 
-from collections.abc import Awaitable, Callable
-from typing import TypeVar, final
+from typing import final
 
 from msgspec.structs import replace
 
 from broker_trio.client.admin.asking import Asked, ask_each
-from broker_trio.client.admin.brokers import Brokers, find_headless
+from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.admin.partial import report_limit
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
@@ -20,8 +20,6 @@ from broker_trio.wire.timers import (
     RecallMessageRequestHeader,
     TimerList,
 )
-
-T = TypeVar("T")
 
 
 @final
@@ -53,12 +51,11 @@ class Timers:
                 found.timers.extend(page.timers)
             return found
 
-        return await self._ask_masters(ask)
-
-    async def _ask_masters(self, ask: Callable[[str], Awaitable[T]]) -> Asked[str, T]:
-        masters, replicas = await self._brokers.masters(), await self._brokers.replicas()
-        asked = await ask_each(masters, ask)
-        return Asked(asked.answers, {**asked.problems, **find_headless(replicas)})
+        asked = await self._brokers.read_each(ask, needs_master=True)
+        for name, listed in asked.answers.items():
+            if listed.is_cut:
+                report_limit(name, "it may have more timers with this key")
+        return asked
 
     async def _page(self, address: str, header: ListTimersRequestHeader) -> TimerList:
         response = await self._calls.ask(address, RequestCode.LIST_TIMERS, header)
@@ -79,4 +76,6 @@ class Timers:
                 await self._calls.ask(address, RequestCode.RECALL_MESSAGE, header)
             return timers
 
-        return await self._ask_masters(ask)
+        masters, missing = await self._brokers.expected(needs_master=True)
+        asked = await ask_each(masters, ask)
+        return Asked(asked.answers, {**asked.problems, **missing})

@@ -10,6 +10,7 @@ change that would break the topic's retention is always refused (loss/placement.
 """
 
 from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from typing import NamedTuple, final
 
 import msgspec
@@ -141,7 +142,7 @@ class Topics:
         self._nameservers = nameservers
         self._brokers = brokers
         offsets = Offsets(calls, nameservers, brokers)
-        counter = QueueCounter(calls, nameservers, brokers, offsets)
+        counter = QueueCounter(calls, brokers, offsets)
         self._losses = TopicLosses(offsets, PendingCounts(calls), counter)
         self._moved_keys = MovedKeys(calls, nameservers, brokers)
 
@@ -150,34 +151,36 @@ class Topics:
     async def names(self, *, system: bool = False) -> list[str]:
         """All topics, sorted; without `system` only those of users, and no retry or DLQ topics."""
         topics = await self._nameservers.topics()
-        return topics if system else users_topics(topics, await self._nameservers.cluster_info())
+        info = await self._nameservers.cluster_info()
+        await self._brokers.report_absent(info)  # Their topics have left the nameservers' list.
+        return topics if system else users_topics(topics, info)
 
     async def route(self, topic: str) -> TopicRouteData:
         """The topic's route, from the nameservers. Raises `NoRoute`."""
         return await self._nameservers.route(topic)
 
     async def configs(self, topic: str) -> dict[str, TopicConfig]:
-        """The topic's configuration on each of its masters, by broker name. Raises `NoRoute`."""
-        present = await self._present(await self._nameservers.route(topic), topic)
-        return _require_topic(topic, present).some()
+        """The topic's configuration on each of its brokers, by name. Raises `NoRoute`."""
+        asked = await self._brokers.read_each(partial(self._config_at, topic), topic)
+        found = {name: config for name, config in asked.answers.items() if config is not None}
+        return _require_topic(topic, Asked(found, asked.problems)).partial()
+
+    async def _config_at(self, topic: str, address: str) -> TopicConfig | None:
+        header = GetTopicConfigRequestHeader(topic=topic, lo=True)  # with a static mapping
+        accepted = (ResponseCode.SUCCESS, ResponseCode.TOPIC_NOT_EXIST)
+        code = RequestCode.GET_TOPIC_CONFIG
+        response = await self._calls.ask(address, code, header, accept=accepted)
+        if response.code != ResponseCode.SUCCESS:
+            return None
+        return decode_body(response.body, response.serialize, TopicConfigAndQueueMapping)
 
     async def _present(self, route: TopicRouteData, topic: str) -> Asked[str, TopicConfig]:
-        """As `configs`, with the errors of brokers that have no master or do not respond.
+        """The configurations before a change, and the errors of the brokers that it cannot reach.
 
         A broker that has deleted the topic is left out. It stays in the route until somebody
         deletes the topic at the nameservers too.
         """
-
-        async def one(address: str) -> TopicConfig | None:
-            header = GetTopicConfigRequestHeader(topic=topic, lo=True)  # with a static mapping
-            accepted = (ResponseCode.SUCCESS, ResponseCode.TOPIC_NOT_EXIST)
-            code = RequestCode.GET_TOPIC_CONFIG
-            response = await self._calls.ask(address, code, header, accept=accepted)
-            if response.code != ResponseCode.SUCCESS:
-                return None
-            return decode_body(response.body, response.serialize, TopicConfigAndQueueMapping)
-
-        asked = await ask_each(masters(route), one)
+        asked = await ask_each(masters(route), partial(self._config_at, topic))
         found = {name: config for name, config in asked.answers.items() if config is not None}
         return Asked(found, {**left_alone(asked.problems), **headless(route)})
 
@@ -195,7 +198,7 @@ class Topics:
         )
 
     async def tables(self) -> Asked[str, dict[str, TopicConfig]]:
-        """The configuration of every topic on every master, by broker name and topic."""
+        """The configuration of every topic on every broker, by broker name and topic."""
 
         async def one(address: str) -> dict[str, TopicConfig]:
             response = await self._calls.ask(
@@ -204,7 +207,7 @@ class Topics:
             body = decode_body(response.body, response.serialize, TopicConfigSerializeWrapper)
             return body.topic_config_table
 
-        return await ask_each(await self._brokers.masters(), one)
+        return await self._brokers.read_each(one)
 
     async def state(self, topic: str) -> TopicState:
         """The offsets of every queue, and the rate of the last minute. Raises `NoRoute`."""
@@ -215,8 +218,8 @@ class Topics:
             table = decode_body(response.body, response.serialize, TopicStatsTable)
             return table.offset_table, table.topic_put_tps
 
-        asked = await ask_each(await self._brokers.readable_of_topic(topic), one)
-        tables = asked.some().values()
+        asked = await self._brokers.read_each(one, topic)
+        tables = asked.answers.values()
         queues = {queue: offset for table, _ in tables for queue, offset in table.items()}
         return TopicState(
             dict(sorted(queues.items())),
@@ -226,8 +229,10 @@ class Topics:
 
     async def groups_of(self, topic: str) -> list[str]:
         """The groups that subscribe to the topic now or have offsets in it. Raises `NoRoute`."""
-        asked = await ask_groups_of(self._calls, await self._brokers.masters_of_topic(topic), topic)
-        return sorted({group for groups in asked.some().values() for group in groups})
+        asked = await ask_groups_of(
+            self._calls, await self._brokers.readable_of_topic(topic), topic
+        )
+        return sorted({group for groups in asked.partial().values() for group in groups})
 
     # -- changing ------------------------------------------------------------------------------
 
@@ -342,10 +347,10 @@ class Topics:
     ) -> tuple[TopicPlacement, dict[str, ClientError]]:
         """Where the topic belongs, and the problems of the brokers that cannot be changed now."""
         problems = before.only(wanted).problems
-        # The topic is to keep its retention, which only the brokers that have it know. So `some`
+        # The topic is to keep its retention, which only the brokers that have it know. So this
         # raises if the topic exists and none of them responds.
         if hours is None and not broker:
-            before.some()
+            before.require_any()
         if hours or _has_retention(before.answers):
             # The topic has or gets a retention, so every broker must report its own. A pair without
             # a master is a candidate too, or a failover would make the topic go elsewhere.
@@ -442,10 +447,11 @@ class Topics:
         closing = ""
         if must_count(accept_loss):
             present = await self._present(route, topic)
+            _, missing = await self._brokers.expected(topic)
             loss = await self._losses.whole(topic, found, present.answers)
             held = f"topic {topic} holds {loss.messages} messages, which would be lost"
             refuse(
-                loss.with_uncounted(present.problems),
+                loss.with_uncounted(present.problems | missing),
                 held,
                 confirmed=find_confirmed_loss(accept_loss),
             )

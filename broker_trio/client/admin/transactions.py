@@ -7,10 +7,11 @@ decide an orphaned transaction, to whose checks nobody responds.
 """
 
 from functools import partial
-from typing import final
+from typing import Final, final
 
-from broker_trio.client.admin.asking import Asked, ask_each
+from broker_trio.client.admin.asking import Asked
 from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.admin.partial import report_limit
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
@@ -22,6 +23,8 @@ from broker_trio.wire.headers.transaction import (
     UndecidedTransaction,
     UndecidedTransactions,
 )
+
+TOO_MANY: Final = "has more open transactions; a producer group narrows the list"
 
 
 @final
@@ -38,9 +41,12 @@ class Transactions:
 
         Apache's brokers have no such list, and are among the problems.
         """
-        return await ask_each(
-            await self._brokers.masters(), partial(undecided_at, self._calls, group)
-        )
+        ask = partial(undecided_at, self._calls, group)
+        asked = await self._brokers.read_each(ask, needs_master=True)
+        for name, listed in asked.answers.items():
+            if listed.is_cut:
+                report_limit(name, TOO_MANY)
+        return asked
 
     async def resume(self, transaction: UndecidedTransaction) -> None:
         """Let its broker check a given-up transaction again. Raises `BrokerRefused` if decided."""

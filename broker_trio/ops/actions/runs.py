@@ -15,4 +15,5 @@ async def report_run(cluster: Cluster, header: RecordRunRequestHeader) -> list[s
         {address: address for address in cluster.nameservers.addresses},
         lambda address: cluster.calls.ask(address, RequestCode.RECORD_RUN, header),
     )
-    return list(asked.some())
+    asked.require_any()
+    return list(asked.answers)

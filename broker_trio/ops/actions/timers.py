@@ -5,7 +5,8 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.connection.advice import next_command
+from broker_trio.client.errors import ClientError
+from broker_trio.ops.connection.advice import failure_after, next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line, time_text
@@ -23,13 +24,20 @@ async def cancel_timers(
 ) -> None:
     """Recall the timers and call `cancelled` with each. Raises `Failure` for ids not pending."""
     missing = []
-    for message_id in dict.fromkeys(message_ids):
-        asked = await cluster.admin.timers.cancel(topic, message_id)
-        for timers in asked.answers.values():
-            for one in timers:
-                cancelled(one)
-        if not any(asked.all().values()):
-            missing.append(message_id)
+    count = 0
+    try:
+        for message_id in dict.fromkeys(message_ids):
+            asked = await cluster.admin.timers.cancel(topic, message_id)
+            for timers in asked.answers.values():
+                count += len(timers)
+                for one in timers:
+                    cancelled(one)
+            if not any(asked.all().values()):
+                missing.append(message_id)
+    except ClientError as error:
+        if count:
+            raise failure_after(error, target, f"cancelled so far: {count}") from error
+        raise
     if missing:
         text = one_line(f"topic {topic} has no pending timer {', '.join(missing)}")
         raise Failure(text, next_command(f"broker-trio timer list {shlex.quote(topic)}", target))

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
@@ -53,15 +52,13 @@ async def _find_decidable(
     asked = await cluster.admin.transactions.undecided()
     found = [
         one
-        for listed in asked.some().values()
+        for listed in asked.answers.values()
         for one in listed.transactions
         if message_id in {one.message_id, one.offset_message_id}
     ]
     if not found:
         # It may be at a broker that did not respond, or has no master.
         asked.raise_first_error()
-        for problem in find_headless(await cluster.admin.brokers.replicas()).values():
-            raise problem
         raise Failure(
             f"{message_id!r} is not among the undecided transactions; it may be decided already",
             next_command("broker-trio transaction list", target),

@@ -176,8 +176,10 @@ async def _fetch_key_values(cluster: Cluster) -> Namespaces | None:
     asked = await ask_each({one: one for one in cluster.nameservers.addresses}, fetch)
     if not asked.answers and all(map(is_foreign, asked.problems.values())):
         return None
+    # Settings are written to all nameservers, so one that is down does not fail the backup.
+    asked.require_any()
     merged: Namespaces = {}
-    for _, namespaces in sorted(asked.some().items()):
+    for _, namespaces in sorted(asked.answers.items()):
         for namespace, values in namespaces.items():
             merged.setdefault(namespace, {}).update(values)
     return merged

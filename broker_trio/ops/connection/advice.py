@@ -15,11 +15,13 @@ from broker_trio.client.admin.accounts.accounts import NoSuchAccount
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import OrderedGroup
 from broker_trio.client.admin.groups import listed_in
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.problems import (
     DoneInPart,
     NoSuchBroker,
     NoSuchGroup,
     PlacementRefused,
+    listed,
 )
 from broker_trio.client.admin.route_cause import ask_why
 from broker_trio.client.errors import (
@@ -39,7 +41,13 @@ from broker_trio.ops.connection.default_nameservers import (
     unasked_nameservers,
     why_these,
 )
-from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown, SafetyRefusal
+from broker_trio.ops.errors import (
+    Failure,
+    NobodyReached,
+    OutcomeUnknown,
+    SafetyRefusal,
+    after_partial_work,
+)
 from broker_trio.ops.views.drained import drained
 from broker_trio.remoting.client import TlsRefused, Unreachable
 from broker_trio.wire.frames.frame import HTTP_PORT
@@ -73,6 +81,9 @@ async def no_route(
         return no_broker(target)
     if why.cause == "no nameserver":
         return NobodyReached(text, next_command(why.advice, target))
+    if why.cause == "unknown topic" and (absent := await _list_absent_brokers(cluster, topic)):
+        text += f"; its brokers have left the routes: {listed(absent)}"
+        return Failure(text, next_command("broker-trio status", target))
     # A drained broker takes no writes whatever the topic's permission is, so advise `undrain`.
     if changes and (names := await drained(cluster, why.without_permission)):
         advice = shlex.join(["broker-trio", "cluster", "undrain", min(names)])
@@ -80,10 +91,20 @@ async def no_route(
     return Failure(text, next_command(why.advice, target))
 
 
+async def _list_absent_brokers(cluster: Cluster, topic: str) -> list[str]:
+    """The brokers that had a topic without a route, if the nameservers remember any."""
+    try:
+        await cluster.nameservers.route(topic)
+    except ClientError as error:
+        return list(error.absent_queues) if isinstance(error, NoRoute) else []
+    return []
+
+
 async def no_group(cluster: Cluster, error: NoSuchGroup, target: "ClusterTarget") -> Failure:
     """Return the `Failure` for an unknown group, and suggest a similar name if there is one."""
     names: list[str] = []
-    with suppress(ClientError):  # the suggestion must not hide the error that it is for
+    # The suggestion must not hide the error that it is for.
+    with suppress(ClientError), allow_partial():
         tables = await cluster.admin.groups.tables()
         names = listed_in(tables.answers.values(), system=False)
     others = [name for name in names if name != error.group]
@@ -145,6 +166,12 @@ def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) 
     if isinstance(error, ClientError | RemoteProtocolError):
         return Failure(str(error), next_command(advice_of(error, target.identity.user), target))
     return error
+
+
+def failure_after(error: ClientError, target: "ClusterTarget", done: str) -> BaseException:
+    """As `failure_of`, for an error that came after a change. `done` says what has changed."""
+    failure = failure_of(error, target, changes=True)
+    return after_partial_work(failure, done) if isinstance(failure, Failure) else failure
 
 
 def _failure_of_unknown(error: BaseException, target: "ClusterTarget", *, changes: bool) -> Failure:

@@ -54,6 +54,8 @@ async def fetch_reports(
     """
     registered = await cluster.admin.brokers.replicas()
     name, _, replica_id = wanted.partition("/")
+    if not name:
+        await cluster.admin.brokers.report_absent()
     known = sorted({one.broker_name for one in registered})
     look = partial(cluster.admin.pairs.look, replicas=addresses, within_s=cluster.calls.timeout_s)
     views = await ask_each({one: one for one in ([name] if name else known)}, look)

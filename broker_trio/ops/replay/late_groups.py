@@ -40,7 +40,7 @@ async def find_late_groups(
     exists.
     """
     try:
-        tables = (await cluster.admin.groups.tables()).some()
+        tables = (await cluster.admin.groups.tables()).answers
         recorded = await _list_recorded_groups(cluster, topic, since_ms)
         reading = await cluster.admin.topics.groups_of(topic) if is_present else []
     except ClientError as error:

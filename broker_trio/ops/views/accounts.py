@@ -8,6 +8,7 @@ import msgspec
 from broker_trio.client.admin.accounts.accounts import ReportingProgram
 from broker_trio.client.admin.asking import Asked
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.wire.access.reports import AccessReport
 
 Reports = Asked[ReportingProgram, AccessReport]
@@ -16,8 +17,14 @@ Reports = Asked[ReportingProgram, AccessReport]
 async def reports_of(cluster: Cluster, also: tuple[str, ...] = ()) -> Reports:
     """The reports of all servers. Raises the first problem if none gave one."""
     asked = await cluster.admin.accounts.reports(also)
-    asked.some()
+    asked.require_any()
+    report_problems({_describe(server): why for server, why in asked.problems.items()})
+    await cluster.admin.brokers.report_absent()
     return asked
+
+
+def _describe(server: ReportingProgram) -> str:
+    return f"{server.name or server.role} at {server.address}"
 
 
 def merge_denials(reports: Mapping[ReportingProgram, AccessReport]) -> list[dict[str, Any]]:

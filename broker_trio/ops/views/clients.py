@@ -5,6 +5,9 @@ from typing import TYPE_CHECKING, Any
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import qualify, report_problems, report_right
+from broker_trio.client.admin.problems import listed
+from broker_trio.client.errors import NotAllowed
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
@@ -29,11 +32,19 @@ def member_to_json(member: "Member") -> dict[str, Any]:
 
 async def members_of(cluster: Cluster) -> "list[Member]":
     """All producers and consumers that are online, by group."""
-    connections = cluster.admin.connections
+    return sorted([*await cluster.admin.connections.producers(), *await list_consumers(cluster)])
+
+
+async def list_consumers(cluster: Cluster) -> "list[Member]":
+    """The consumers that are online, asked group by group."""
     groups = await cluster.admin.groups.names(system=True)
-    asked = await ask_each({name: name for name in groups}, connections.consumers)
-    consumers = [member for found in asked.some().values() if found for member in found.members]
-    return sorted([*await connections.producers(), *consumers])
+    asked = await ask_each({name: name for name in groups}, cluster.admin.connections.consumers)
+    hidden = [name for name, why in asked.problems.items() if isinstance(why, NotAllowed)]
+    if hidden:
+        report_right("consumers", f"this account lacks Get on the groups {listed(hidden)}")
+    problems = {name: why for name, why in asked.problems.items() if name not in hidden}
+    report_problems({f"group {name}": why for name, why in problems.items()})
+    return [member for found in asked.answers.values() if found for member in found.members]
 
 
 async def online_of(cluster: Cluster, group: str, target: ClusterTarget) -> "ConsumerGroup":
@@ -42,7 +53,7 @@ async def online_of(cluster: Cluster, group: str, target: ClusterTarget) -> "Con
     if found is None:
         await cluster.admin.groups.configs(group)
         raise Failure(
-            f"no member of consumer group {group} is online",
+            qualify(f"no member of consumer group {group} is online"),
             next_command(f"broker-trio group lag {shlex.quote(group)}", target),
         )
     return found

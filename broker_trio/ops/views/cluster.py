@@ -7,6 +7,7 @@ import anyio
 from broker_trio.client.admin.asking import ask_each, has_timed_out
 from broker_trio.client.admin.brokers import Replica
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.admin.replica_names import fetch_replica_names
 from broker_trio.client.admin.statistics import Summary
 from broker_trio.model.names import is_dlq, is_retry, is_system_topic
@@ -32,6 +33,10 @@ async def brokers_of(cluster: Cluster) -> list[dict[str, Any]]:
         asked = await ask_each(
             {replica: replica.address for replica in replicas}, cluster.admin.statistics.runtime
         )
+    report_problems(
+        {f"{names[one.address]} at {one.address}": why for one, why in asked.problems.items()}
+    )
+    await cluster.admin.brokers.report_absent()
     left = await drained(cluster, [replica.broker_name for replica in replicas])
     return [
         replica_row(replica, asked.answers.get(replica), asked.problems.get(replica))
@@ -87,6 +92,7 @@ async def nameservers_of(cluster: Cluster) -> list[dict[str, Any]]:
     """One row a nameserver; `missing` lists what only the other nameservers show."""
     hosts = cluster.admin.hosts
     asked = await ask_each({address: address for address in hosts.nameservers}, hosts.table)
+    report_problems({f"nameserver {address}": why for address, why in asked.problems.items()})
     replicas = frozenset[tuple[str, int, str]]().union(
         *(t.replicas for t in asked.answers.values())
     )

@@ -12,12 +12,12 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.connections import Member
 from broker_trio.client.admin.groups import is_hidden, listed_in
-from broker_trio.client.admin.problems import reasons
+from broker_trio.client.admin.problems import NoSuchBroker, reasons
 from broker_trio.client.admin.topics import users_topics
-from broker_trio.client.routes.nameservers import readable_address
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.group import is_paused
 from broker_trio.model.names import is_retry
+from broker_trio.ops.views.clients import list_consumers
 from broker_trio.wire.overview import (
     TOPICS_NAMED_MAX,
     ConsumerRow,
@@ -90,17 +90,17 @@ async def consumer_rows(cluster: Cluster) -> tuple[list[Member], dict[str, str]]
     problems = await _ask(cluster, "consumers", ConsumerRow, add)
     if problems is not None:
         return sorted(members.values()), problems
-    names = await cluster.admin.groups.names(system=True)
-    asked = await ask_each({name: name for name in names}, cluster.admin.connections.consumers)
-    return [one for group in asked.some().values() if group for one in group.members], {}
+    return await list_consumers(cluster), {}
 
 
 async def _ask(
     cluster: Cluster, kind: str, row_type: type[R], add: Callable[[str, R], None]
 ) -> dict[str, str] | None:
     """Give each broker's rows to `add`. Returns the problems; None if a broker lacks OVERVIEW."""
-    table = (await cluster.nameservers.cluster_info()).broker_addr_table
-    addresses = {name: at for name in sorted(table) if (at := readable_address(table[name]))}
+    try:
+        addresses, missing = await cluster.admin.brokers.expected()
+    except NoSuchBroker:  # A cluster without brokers has no rows.
+        return {}
     header = OverviewRequestHeader(kind=kind)
 
     async def one(name: str) -> None:
@@ -111,7 +111,8 @@ async def _ask(
     asked = await ask_each({name: name for name in addresses}, one)
     if any(map(is_foreign, asked.problems.values())):
         return None
-    asked.some()
+    asked.problems.update(missing)
+    asked.partial()
     return reasons(asked.problems)
 
 
@@ -120,7 +121,7 @@ async def topics_one_by_one(cluster: Cluster, *, system: bool) -> Overview[Topic
     topics = cluster.admin.topics
     asked = await ask_each({name: name for name in await topics.names(system=system)}, topics.state)
     found = Overview[TopicRow]([], reasons(asked.problems))
-    for name, state in asked.some().items():
+    for name, state in asked.partial().items():
         found.rows.append(TopicRow(name, len(state.queues), state.messages, state.puts_per_s))
         found.problems.update(state.problems)
     return found
@@ -132,7 +133,7 @@ async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
     problems = dict[str, str]()
     dead = {one.group: one for one in await admin.dead_letters.groups()}
     topics = set(await admin.topics.names(system=True))
-    tables = (await admin.groups.tables()).some().values()
+    tables = (await admin.groups.tables()).answers.values()
     paused = {name for table in tables for name, one in table.configs.items() if is_paused(one)}
 
     async def one(name: str) -> GroupRow:
@@ -151,4 +152,4 @@ async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
         return row
 
     asked = await ask_each({name: name for name in listed_in(tables, system=False)}, one)
-    return Overview(list(asked.some().values()), problems | reasons(asked.problems))
+    return Overview(list(asked.partial().values()), problems | reasons(asked.problems))

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.problems import reasons
+from broker_trio.client.admin.transactions import TOO_MANY
 
 if TYPE_CHECKING:
     from broker_trio.wire.headers.transaction import UndecidedTransaction
@@ -15,7 +17,7 @@ async def timers_of(
 ) -> "tuple[dict[str, TimerList], dict[str, str]]":
     """By broker name: the counts and the first `count` timers, and the problems."""
     asked = await cluster.admin.timers.pending(topic, key=key, count=count)
-    return asked.some(), {name: str(why) for name, why in asked.problems.items()}
+    return asked.answers, reasons(asked.problems)
 
 
 def due_first(lists: "Mapping[str, TimerList]", count: int) -> "list[PendingTimer]":
@@ -29,10 +31,10 @@ async def undecided_of(
 ) -> "tuple[list[UndecidedTransaction], dict[str, str]]":
     """The undecided transactions, the oldest first, and the problems by broker name."""
     asked = await cluster.admin.transactions.undecided(group)
-    found = [one for each in asked.some().values() for one in each.transactions]
+    found = [one for each in asked.answers.values() for one in each.transactions]
     found.sort(key=lambda one: -one.age_ms)
-    problems = {name: str(problem) for name, problem in asked.problems.items()}
+    problems = reasons(asked.problems)
     for name, each in asked.answers.items():
         if each.is_cut:
-            problems[name] = "has more open transactions; --group narrows the list"
+            problems[name] = TOO_MANY
     return found, problems

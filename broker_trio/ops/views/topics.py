@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.model.route import Perm, TopicRouteData
 from broker_trio.model.settings.attributes import drop_kept, find_ignored
 from broker_trio.model.settings.placement import (
@@ -21,6 +22,7 @@ from broker_trio.wire.bodies.topic_config import TopicConfigAndQueueMapping
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
     from broker_trio.client.admin.topics import TopicState
+    from broker_trio.wire.bodies.stats import BrokerStatsData
 
 
 def perm_text(perm: int) -> str:
@@ -54,6 +56,7 @@ async def overview_of(
     """One row a topic; `error` says why there are no figures."""
     names = await names_of(cluster, target, system=system)
     asked = await ask_each({name: name for name in names}, cluster.admin.topics.state)
+    report_problems({f"topic {name}": why for name, why in asked.problems.items()})
     rows = []
     for name in names:
         state = asked.answers.get(name)
@@ -207,10 +210,14 @@ async def counters_of(cluster: Cluster, name: str) -> list[dict[str, Any]]:
     wanted = [("stored", "", "TOPIC_PUT_NUMS", name), ("stored bytes", "", "TOPIC_PUT_SIZE", name)]
     wanted += [("consumed", group, "GROUP_GET_NUMS", f"{name}@{group}") for group in groups]
     wanted += [("given back", group, "SNDBCK_PUT_NUMS", f"{name}@{group}") for group in groups]
-    masters = await admin.brokers.masters_of_topic(name)
+
+    async def read_counters(address: str) -> "list[BrokerStatsData]":
+        return [await admin.statistics.counter(address, kind, key) for _, _, kind, key in wanted]
+
+    asked = await admin.brokers.read_each(read_counters, name, needs_master=True)
     rows = []
-    for what, group, counter, key in wanted:
-        found = [await admin.statistics.counter(each, counter, key) for each in masters.values()]
+    for index, (what, group, _, _) in enumerate(wanted):
+        found = [counters[index] for counters in asked.answers.values()]
         rows.append(
             {
                 "what": what,

@@ -55,9 +55,8 @@ def cluster(healthy: Live, monkeypatch: pytest.MonkeyPatch) -> Live:
 )
 def test_listing_names_the_silent_broker(cluster: Live, words: tuple[str, ...]) -> None:
     """Otherwise a missing row reads as `nothing there`."""
-    result = cluster.run(*words)
-    assert "no response from broker-b" in result.stdout + result.stderr
-    reported = cluster.json(*words)
+    assert "incomplete: broker-b: " in cluster.run(*words, code=1).stderr
+    reported = cluster.json(*words, code=1)
     for each in [reported, *reported.get("groups", [])]:
         if isinstance(each, dict) and "broker-b" in each.get("problems", {}):
             return

@@ -77,7 +77,7 @@ def test_group_without_dead_letters_is_not_said_to_have_none_anywhere(cluster, c
 
 
 def test_pending_work_of_a_broker_without_a_master_is_not_taken_for_none(cluster):
-    assert list(cluster.json("cluster", "pending")["problems"]) == ["broker-b"]
+    assert list(cluster.json("cluster", "pending", code=1)["problems"]) == ["broker-b"]
 
 
 def test_dead_letters_are_not_listed_as_none_without_any_master(cluster):

@@ -317,7 +317,8 @@ class Accounts:
             else:
                 if me.mode != "disabled":
                     return address, me
-        return next(iter(asked.some().items()))
+        asked.require_any()
+        return next(iter(asked.answers.items()))
 
 
 def is_foreign(problem: ClientError) -> bool:

@@ -8,17 +8,17 @@ from functools import partial
 from shlex import quote
 from typing import Final, NamedTuple, final
 
-from broker_trio.client.admin.asking import Asked, ask_each
-from broker_trio.client.admin.brokers import Brokers, headless
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.groups import Groups
 from broker_trio.client.admin.guard import Loss
 from broker_trio.client.admin.lite.pages import LitePage, merge_page
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.admin.problems import NoSuchGroup, listed, reasons
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import ClientError, InvalidArgument, NoRoute
 from broker_trio.client.routes.calls import Calls
-from broker_trio.client.routes.nameservers import masters
 from broker_trio.model import lite
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -179,11 +179,11 @@ class LiteAdmin:
         tables = await self._topics.tables()
         configs = {
             (topic, broker): config
-            for broker, table in tables.some().items()
+            for broker, table in tables.answers.items()
             for topic, config in table.items()
             if lite.is_lite_parent(config)
         }
-        addresses = await self._brokers.masters()
+        addresses, _ = await self._brokers.expected(needs_master=True)
 
         async def describe(key: tuple[str, str]) -> ParentTopicInfo:
             topic, broker = key
@@ -203,6 +203,7 @@ class LiteAdmin:
             minutes = lite.lite_expiration_minutes(config)
             parents.append(LiteParent(topic, broker, minutes, groups, count))
         problems = {broker: problem for (_, broker), problem in described.problems.items()}
+        report_problems(problems)
         return parents, reasons(tables.problems | problems)
 
     async def page(
@@ -237,10 +238,9 @@ class LiteAdmin:
             unread_only=unread_only,
             started_only=started_only,
         )
-        route = await self._topics.route(parent)
-        asked = await ask_each(masters(route), partial(self._list_at, request))
-        asked = Asked(asked.answers, {**asked.problems, **headless(route)})
-        return merge_page(request, asked.some(), count, reasons(asked.problems))
+        list_at = partial(self._list_at, request)
+        asked = await self._brokers.read_each(list_at, parent, needs_master=True)
+        return merge_page(request, asked.answers, count, reasons(asked.problems))
 
     async def _list_at(self, request: ListLiteTopicsRequestHeader, address: str) -> LiteTopicList:
         is_scan = request.order in {"backlog", "age"} or request.contains or request.unread_only

@@ -14,13 +14,13 @@ from collections.abc import Mapping
 from typing import NamedTuple, final
 
 from broker_trio.client.admin.asking import Asked, ask_each
-from broker_trio.client.admin.brokers import Brokers, headless
+from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.dead_queue import read_dead_queue
 from broker_trio.client.admin.groups import Groups, readers_of
 from broker_trio.client.admin.offsets import Lag, Offsets, below
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
-from broker_trio.client.routes.nameservers import Nameservers, masters
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.deletion import Deletion, DeletionOfTopic, add_up_deletion
 from broker_trio.model.names import CONSUME_GROUP, is_dlq, is_retry
@@ -82,11 +82,9 @@ def count_topic(
 class QueueCounter:
     """Counts the stored and the unread messages of whole queues. Methods raise `ClientError`."""
 
-    def __init__(
-        self, calls: Calls, nameservers: Nameservers, brokers: Brokers, offsets: Offsets
-    ) -> None:
+    def __init__(self, calls: Calls, brokers: Brokers, offsets: Offsets) -> None:
         self._calls = calls
-        self._nameservers = nameservers
+        self._brokers = brokers
         self._offsets = offsets
         self._groups = Groups(calls, brokers, offsets)
 
@@ -128,6 +126,17 @@ class QueueCounter:
         Every broker of a topic has to name its groups, also one whose queues stay: it may be the
         only one that knows a group, which then has read nothing at the others.
         """
+        # The lags are asked of all brokers, but only those of these topics are problems.
+        with allow_partial():
+            return await self._count(queues, resolved_letters, unclaimed, pending)
+
+    async def _count(
+        self,
+        queues: Queues,
+        resolved_letters: Mapping[str, int],
+        unclaimed: Mapping[str, int],
+        pending: Mapping[str, int],
+    ) -> Counted:
         by_topic: dict[str, dict[MessageQueue, TopicOffset]] = {
             queue.topic: {} for queue, at in queues.items() if at.max_offset > at.min_offset
         }
@@ -141,9 +150,9 @@ class QueueCounter:
         topics = []
         problems: dict[str, ClientError] = {}
         for topic, own in by_topic.items():
-            route = await self._nameservers.route(topic)
-            named = await ask_groups_of(self._calls, masters(route), topic)
-            problems |= {**named.problems, **headless(route)}
+            masters, missing = await self._brokers.expected(topic, needs_master=True)
+            named = await ask_groups_of(self._calls, masters, topic)
+            problems |= {**named.problems, **missing}
             listed = [group for groups in named.answers.values() for group in groups]
             known = {group: lags[group] for group, read in topics_of.items() if topic in read}
             readers = {

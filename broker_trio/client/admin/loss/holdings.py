@@ -134,7 +134,7 @@ class AllHoldings:
         self._brokers = Brokers(nameservers)
         self._topics = Topics(calls, nameservers, self._brokers)
         offsets = Offsets(calls, nameservers, self._brokers)
-        self._counter = QueueCounter(calls, nameservers, self._brokers, offsets)
+        self._counter = QueueCounter(calls, self._brokers, offsets)
         self._pending = PendingCounts(calls)
 
     async def of(self, broker: str, now_ms: int = 0) -> Holdings:

@@ -24,6 +24,7 @@ from broker_trio.client.admin.guard import Loss
 from broker_trio.client.admin.loss.counting import QueueCounter, ask_groups_of
 from broker_trio.client.admin.messages import PAGE, Messages
 from broker_trio.client.admin.offsets import Lag, Offsets, below
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.problems import reasons
 from broker_trio.client.errors import NoRoute
 from broker_trio.client.routes.calls import Calls
@@ -78,7 +79,7 @@ class MovedKeys:
         self._offsets = Offsets(calls, nameservers, brokers)
         self._groups = Groups(calls, brokers, self._offsets)
         self._messages = Messages(calls, brokers, self._offsets)
-        self._counter = QueueCounter(calls, nameservers, brokers, self._offsets)
+        self._counter = QueueCounter(calls, brokers, self._offsets)
 
     async def would_move(
         self, topic: str, before: Asked[str, TopicConfig], changed: Mapping[str, TopicConfig]
@@ -145,7 +146,8 @@ class MovedKeys:
         named = await ask_groups_of(self._calls, found, topic)
         listed = [group for groups in named.answers.values() for group in groups]
         groups = [group for group in readers_of(topic, listed) if group != CONSUME_GROUP]
-        lags = [await self._offsets.lag(group, topic) for group in groups]
+        with allow_partial():  # The problems of each lag make the count incomplete.
+            lags = [await self._offsets.lag(group, topic) for group in groups]
         absent = _report_absent(route, await self._brokers.masters())
         counted = _KeyedMessages(uncounted=reasons(absent | named.problems))
         for lag in lags:

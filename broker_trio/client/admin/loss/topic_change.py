@@ -132,7 +132,8 @@ class TopicChanger:
                 moved = await self._moved_keys.count([self._topic], waits=not dry_run)
             await self._check(pairs, moved, confirmed, {**left_out, **self._before.problems})
         if dry_run:
-            return Asked(dict(after), self._before.problems).some()
+            Asked(dict(after), self._before.problems).require_any()
+            return dict(after)
         closed = {name: ids for name, pair in pairs.items() if (ids := closed_queues(*pair))}
         fewer_to_write = {
             name: msgspec.structs.replace(after[name], read_queue_nums=had[name].read_queue_nums)

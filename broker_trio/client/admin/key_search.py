@@ -1,0 +1,55 @@
+"""Pages through one broker's messages with a key, from the newest to the oldest."""
+
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from broker_trio.client.routes.calls import Calls
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.message import MessageExt
+from broker_trio.wire.headers.base import from_ext
+from broker_trio.wire.headers.query import QueryMessageRequestHeader, QueryMessageResponseHeader
+from broker_trio.wire.records.record import decode_records
+
+LOG_END: Final = (1 << 63) - 1
+PAGE_MAX: Final = 64  # the most that any broker returns at once
+UNIQUE_PAGE_MAX: Final = 32  # the same for a producer's message id
+PAGES_MAX: Final = 256
+BYTES_MAX: Final = 64 << 20  # of one broker's messages; the search stops beyond it
+
+
+class KeyMatches(NamedTuple):
+    """A broker's newest messages with a key. `cut` says why its search ended early, if it did."""
+
+    messages: list[MessageExt]
+    cut: str = ""
+
+
+async def search_key(calls: Calls, header: QueryMessageRequestHeader, address: str) -> KeyMatches:
+    """Find `header.max_num` messages, or all if there are fewer. Raises `ClientError`."""
+    found: list[MessageExt] = []
+    below = LOG_END
+    for _ in range(PAGES_MAX):
+        response = await calls.ask(
+            address,
+            RequestCode.QUERY_MESSAGE,
+            replace(header, max_num=min(header.max_num - len(found), PAGE_MAX), below=below),
+            accept=(ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND),
+        )
+        if response.code == ResponseCode.SUCCESS:
+            found += decode_records(response.body)
+        if len(found) >= header.max_num:
+            return KeyMatches(found)
+        # Brokers of Apache and of 0.13.0 cannot continue a search.
+        if "nextBelow" not in response.ext:
+            is_full = len(found) >= (UNIQUE_PAGE_MAX if header.unique_key_query else PAGE_MAX)
+            return KeyMatches(found, f"it returns only its newest {len(found)}" if is_full else "")
+        fields = from_ext(response.ext, QueryMessageResponseHeader)
+        if fields.is_cut:
+            break
+        if not fields.next_below:
+            return KeyMatches(found)
+        if sum(one.size for one in found) > BYTES_MAX:
+            return KeyMatches(found, f"it has more than {BYTES_MAX >> 20} MiB with this key")
+        below = fields.next_below
+    return KeyMatches(found, "its search of the key index ended before the oldest entry")
