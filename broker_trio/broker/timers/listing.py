@@ -98,6 +98,7 @@ class TimerListing:
         most = self._config.store.query_count_max
         found = list[PendingTimer]()
         below = None
+        is_cut = False
         for _ in range(KEY_PAGES_MAX):
             stored, below, is_cut = await self._store.reader.page_by_key(
                 TIMER_TOPIC, key, most, 0, 2**62, below=below

@@ -11,7 +11,7 @@ change that would break the topic's retention is always refused (loss/placement.
 
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, TypeVar, final
 
 import msgspec
 
@@ -70,6 +70,10 @@ from broker_trio.wire.headers.admin import (
 )
 from broker_trio.wire.headers.route import DeleteTopicFromNamesrvRequestHeader
 
+T = TypeVar("T")
+
+FOUND_OR_NOT: Final = (ResponseCode.SUCCESS, ResponseCode.TOPIC_NOT_EXIST)
+
 
 class TopicState(NamedTuple):
     """A topic's queues with their first and next offsets, and its rate of new messages.
@@ -103,7 +107,13 @@ def users_topics(topics: Iterable[str], info: ClusterInfo) -> list[str]:
     ]
 
 
-def _require_topic(topic: str, present: Asked[str, TopicConfig]) -> Asked[str, TopicConfig]:
+def _drop_deleted(asked: Asked[str, T | None]) -> Asked[str, T]:
+    """Leave out the brokers that are still in a topic's route, and have deleted the topic."""
+    found = {name: answer for name, answer in asked.answers.items() if answer is not None}
+    return Asked(found, asked.problems)
+
+
+def _require_topic(topic: str, present: Asked[str, T]) -> Asked[str, T]:
     if not (present.answers or present.problems):
         raise NoRoute("", f"topic {topic} was deleted at its brokers, and only its route is left")
     return present
@@ -162,14 +172,12 @@ class Topics:
     async def configs(self, topic: str) -> dict[str, TopicConfig]:
         """The topic's configuration on each of its brokers, by name. Raises `NoRoute`."""
         asked = await self._brokers.read_each(partial(self._config_at, topic), topic)
-        found = {name: config for name, config in asked.answers.items() if config is not None}
-        return _require_topic(topic, Asked(found, asked.problems)).partial()
+        return _require_topic(topic, _drop_deleted(asked)).partial()
 
     async def _config_at(self, topic: str, address: str) -> TopicConfig | None:
         header = GetTopicConfigRequestHeader(topic=topic, lo=True)  # with a static mapping
-        accepted = (ResponseCode.SUCCESS, ResponseCode.TOPIC_NOT_EXIST)
         code = RequestCode.GET_TOPIC_CONFIG
-        response = await self._calls.ask(address, code, header, accept=accepted)
+        response = await self._calls.ask(address, code, header, accept=FOUND_OR_NOT)
         if response.code != ResponseCode.SUCCESS:
             return None
         return decode_body(response.body, response.serialize, TopicConfigAndQueueMapping)
@@ -212,18 +220,20 @@ class Topics:
     async def state(self, topic: str) -> TopicState:
         """The offsets of every queue, and the rate of the last minute. Raises `NoRoute`."""
 
-        async def one(address: str) -> tuple[dict[MessageQueue, TopicOffset], float]:
+        async def one(address: str) -> TopicStatsTable | None:
             header = GetTopicStatsInfoRequestHeader(topic=topic)
-            response = await self._calls.ask(address, RequestCode.GET_TOPIC_STATS_INFO, header)
-            table = decode_body(response.body, response.serialize, TopicStatsTable)
-            return table.offset_table, table.topic_put_tps
+            code = RequestCode.GET_TOPIC_STATS_INFO
+            response = await self._calls.ask(address, code, header, accept=FOUND_OR_NOT)
+            if response.code != ResponseCode.SUCCESS:
+                return None
+            return decode_body(response.body, response.serialize, TopicStatsTable)
 
         asked = await self._brokers.read_each(one, topic)
-        tables = asked.answers.values()
-        queues = {queue: offset for table, _ in tables for queue, offset in table.items()}
+        tables = _require_topic(topic, _drop_deleted(asked)).partial().values()
+        queues = {queue: at for table in tables for queue, at in table.offset_table.items()}
         return TopicState(
             dict(sorted(queues.items())),
-            sum(rate for _, rate in tables),
+            sum(table.topic_put_tps for table in tables),
             reasons(asked.problems),
         )
 

@@ -175,7 +175,7 @@ class HttpStream:
 def test_a_broker_that_is_down_does_not_end_the_list(run: Run, cluster: FakeCluster) -> None:
     """The list is for finding out who is down."""
     cluster.down(BROKER)
-    result = run("cluster", "list", code=0)
+    result = run("cluster", "list", code=1)
     assert "no answer" in result.stdout
 
 

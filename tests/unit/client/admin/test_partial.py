@@ -89,21 +89,21 @@ async def test_a_broker_that_cannot_continue_a_search_makes_it_partial(
 
 @pytest.mark.rocketmq(brokers=2, accounts=[ADMIN, SHOP])
 async def test_an_account_without_rights_on_the_cluster_learns_of_an_absent_broker(
-    rocketmq: RocketMQ, cluster: Running
+    rocketmq: RocketMQ,
 ) -> None:
-    await lose_broker_b(cluster)
+    async with rocketmq.connect(user="admin") as mq:
+        await lose_broker_b(Running(rocketmq, mq))
     async with rocketmq.connect(user="shop") as mq:
         assert await mq.admin.brokers.absent() == ["broker-b"]
 
 
 @pytest.mark.medium
-@pytest.mark.rocketmq(
-    accounts=[ADMIN, {**SHOP, "allow": [GET_CLUSTER]}]
-)
+@pytest.mark.rocketmq(accounts=[ADMIN, {**SHOP, "allow": [GET_CLUSTER]}])
 async def test_clients_that_the_account_may_not_see_are_not_said_to_be_none(
-    rocketmq: RocketMQ, cluster: Running
+    rocketmq: RocketMQ,
 ) -> None:
-    await cluster.admin.groups.put(SubscriptionGroupConfig("billing"))
+    async with rocketmq.connect(user="admin") as mq:
+        await mq.admin.groups.put(SubscriptionGroupConfig("billing"))
     async with rocketmq.connect(user="shop") as mq:
         with pytest.raises(PartialAnswer, match="lacks Get on the groups"):
             await members_of(Cluster(mq.session.calls, mq.session.nameservers))
