@@ -24,7 +24,7 @@ from broker_trio.ops.connection.advice import failure_of, no_group, no_route
 from broker_trio.ops.connection.target import (
     ClusterTarget as ClusterTarget,  # noqa: PLC0414 -- `run` takes it
 )
-from broker_trio.ops.errors import Failure, sole_error
+from broker_trio.ops.errors import Failure, NobodyReached, after_partial_work, sole_error
 from broker_trio.remoting.client import RemotingClient, Unreachable
 
 T = TypeVar("T")
@@ -40,7 +40,8 @@ def run(
     """Run a coroutine on a cluster, and return its result. Raises `Failure`.
 
     Set `changes` if the work changes the cluster. A timeout then raises `OutcomeUnknown`, because
-    the request may have been executed.
+    the request may have been executed. After such a run, no other on this target raises
+    `NobodyReached`, which says that nothing has changed.
     """
     warnings: set[str] = set()
 
@@ -60,9 +61,15 @@ def run(
                 raise await no_group(cluster, error, target) from error
 
     try:
-        return run_loop(main)
+        result = run_loop(main)
     except BaseExceptionGroup as group:
-        raise failure_of(sole_error(group), target, changes=changes) from group
+        failure = failure_of(sole_error(group), target, changes=changes)
+        if target.progress.has_changed and isinstance(failure, NobodyReached):
+            failure = after_partial_work(failure, "the change before that was made")
+        raise failure from group
+    else:
+        target.progress.has_changed |= changes
+        return result
     finally:
         for warning in sorted(warnings):
             sys.stderr.write(f"warning: {warning}\n")

@@ -6,6 +6,13 @@ from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.remoting.client import Connect, connect_tcp
 
 
+@dataclass(slots=True)
+class CommandProgress:
+    """Whether an earlier step of the command has changed the cluster."""
+
+    has_changed: bool = False
+
+
 @dataclass(frozen=True, slots=True)
 class ClusterTarget:
     """The cluster to connect to, and the timeout of a request. `connect` defaults to TCP."""
@@ -15,6 +22,7 @@ class ClusterTarget:
     connect: Connect | None = None
     identity: CommandIdentity = field(default_factory=CommandIdentity)
     identity_words: tuple[str, ...] = ()  # the options that give another command this identity
+    progress: CommandProgress = field(default_factory=CommandProgress, compare=False)
 
     @property
     def connecting(self) -> Connect:
