@@ -83,7 +83,9 @@ async def print_lite_topic(
     matches = make_matcher(wanted)
 
     async def find_stored() -> dict[MessageQueue, range]:
-        return (await reader.find_stored()).all()
+        if follow:  # `requests` waits for a broker that does not respond.
+            return (await reader.find_stored()).all()
+        return await reader.find_readable()
 
     while True:
         unread = {}

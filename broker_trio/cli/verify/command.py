@@ -13,6 +13,7 @@ from broker_trio.cli.common.confirmation import Confirmation, confirmed_command,
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.progress import moving_line
 from broker_trio.cli.verify.report import VerifyProgress, list_directory_lines, list_replica_lines
+from broker_trio.client.admin.partial import list_reported, report_problems
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import run, run_loop
 from broker_trio.ops.integrity.running import (
@@ -114,7 +115,10 @@ def verify(
             replicas = run(target, work, changes=True)
     failure = judge_replicas(replicas, has_verified=runs_pass)
     lines = [text for one in replicas for text in list_replica_lines(one, has_verified=runs_pass)]
-    confirmation.print_result({"ok": failure is None, "replicas": replicas}, None, *lines)
+    if failure is not None:
+        report_problems({one.label: one.error for one in replicas if one.error})
+    is_ok = failure is None and not list_reported()
+    confirmation.print_result({"ok": is_ok, "replicas": replicas}, None, *lines)
     if failure is not None:
         raise failure
 

@@ -11,6 +11,7 @@ from typing import Final, final
 
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.messages import PAGE, Page
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -85,6 +86,13 @@ class LiteTopicReader:
 
         return await ask_each(self.addresses, find_at)
 
+    async def find_readable(self) -> dict[MessageQueue, range]:
+        """As `find_stored`, after reporting the brokers that do not respond."""
+        asked = await self.find_stored()
+        asked.require_any()
+        report_problems({queue.broker_name: why for queue, why in asked.problems.items()})
+        return asked.answers
+
     async def find_group_offsets(self, group: str) -> dict[MessageQueue, int]:
         """The first message at each broker that a lite group has not acknowledged."""
 
@@ -108,7 +116,7 @@ class LiteTopicReader:
     async def peek(self, count: int, offset: int | None) -> list[MessageExt]:
         """The last `count` messages of each broker, or those from `offset` on."""
         wanted = {}
-        for queue, stored in (await self.find_stored()).all().items():
+        for queue, stored in (await self.find_readable()).items():
             if offset is None:
                 wanted[queue] = stored[-count:]
             else:
