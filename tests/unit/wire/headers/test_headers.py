@@ -67,6 +67,7 @@ BESIDE_THE_TABLE = {
     "masterAddr",
     "pairAddresses",
     *("keyQueues", "plannedQueues", "ordered", "template", "movesKeys"),  # of key queues
+    *("below", "nextBelow", "isCut"),  # of a search by key in pages
     "__ZONE_NAME",
     "__ZONE_MODE",
     "MSG_REGION",
