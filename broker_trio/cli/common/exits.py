@@ -1,7 +1,8 @@
 """Ends a command that failed: its message and advice on stderr, and an exit code for its error.
 
-    0  done         2  wrong usage (Click's own)          4  no server responded
-    1  failed       3  refused by a check: nothing done   5  sent, and the outcome is unknown
+    0  done, or healthy                       3  refused by a check: nothing changed
+    1  failed, done in part, or not healthy   4  no server responded: nothing changed
+    2  wrong usage (Click's own)              5  sent, and the outcome is unknown
 
 Scripts read the exit code and people read the message, so stdout carries only the result.
 """

@@ -11,14 +11,17 @@ from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import nameserver_option
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.errors import NobodyReached
+from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.text import span_text
 
 
 def set_pause(
     target: ClusterTarget, name: str, replicas: tuple[str, ...], seconds: float, *, as_json: bool
 ) -> None:
-    """Pause automatic failover for `seconds`; 0 resumes it. Raises `NobodyReached`."""
+    """Pause automatic failover for `seconds`; 0 resumes it.
+
+    Raises `NobodyReached`, and `Failure` if a replica has missed the end of its pause.
+    """
     option = nameserver_option(target)
 
     async def work(cluster: Cluster) -> tuple[list[str], list[str]]:
@@ -40,6 +43,8 @@ def set_pause(
         lines += [f"to end it sooner: broker-trio pair resume {shlex.quote(name)}{option}"]
     else:
         lines = [f"{', '.join(reached)}: automatic failover is resumed"]
-        lines += [f"{one} does not respond: run this again when it is back" for one in silent]
     data = {"broker_name": name, "seconds": seconds, "replicas": reached, "silent": silent}
     print_result(data, *lines, as_json=as_json)
+    if reached and silent and not seconds:
+        text = f"no response from {', '.join(silent)}, which brings a pause back when it returns"
+        raise Failure(text, "run the same command again when it is back")

@@ -25,16 +25,20 @@ from broker_trio.client.admin.pairs.view import PairView, label
 from broker_trio.client.errors import AccessRefused, BrokerRefused, ClientError, InvalidArgument
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.pair import SUSPEND_S_MAX, MemberStatus, state_text
 from broker_trio.remoting.client import Unreachable
 from broker_trio.wire.bodies.pair import PairAction
 
 POLL_S: Final = 0.05
 REPLAN_S: Final = 0.2
+# With these codes a replica refuses an action before it begins. With any other, it may have done a
+# part of it, such as dropping its slave for a learner that then proved too slow.
+UNCHANGED_CODES: Final = frozenset({ResponseCode.ILLEGAL_OPERATION, ResponseCode.INVALID_PARAMETER})
 
 
 class PairOrderRefused(ClientError):
-    """A safety check or a replica refused the plan. With `changed`, earlier steps are in force."""
+    """A safety check or a replica refused the plan. With `changed`, the pair is not as before."""
 
     def __init__(self, text: str, *, changed: bool = False) -> None:
         super().__init__(text)
@@ -47,12 +51,12 @@ class NotInForce(ClientError):
     retriable = unknown = True
 
 
-def _refuse_after(done: list[PairStep], text: str) -> PairOrderRefused:
-    """Return the refusal of a step, which names the earlier steps that are in force."""
-    if done:
-        steps = "; ".join(step.text for step in done)
-        text += f"; done before: {steps}; the same command finishes the rest"
-    return PairOrderRefused(text, changed=bool(done))
+def _describe_done(done: list[PairStep]) -> str:
+    """Return a clause that names the earlier steps which are in force, or ""."""
+    if not done:
+        return ""
+    steps = "; ".join(step.text for step in done)
+    return f"; done before: {steps}; the same command finishes the rest"
 
 
 @final
@@ -130,8 +134,8 @@ class Pairs:
         if plan.refused:
             raise PairOrderRefused(f"{plan.command} {plan.target}: {plan.refusal}")
         status: MemberStatus | None = None
-        paused: PairStep | None = None
-        for number, step in enumerate(plan.steps):
+        done: list[PairStep] = []
+        for step in plan.steps:
             asked = step.action
             # A switchover has two steps: the master pauses, and then its slave takes over exactly
             # where the paused log ends, which the response to the first step has reported.
@@ -141,28 +145,44 @@ class Pairs:
             try:
                 status = await send_action(self._calls, step.address, asked)
             except Unreachable as error:
-                if number == 0:
+                if not done:
                     raise
-                raise _refuse_after(plan.steps[:number], f"unreachable: {error}") from error
+                text = f"unreachable: {error}{_describe_done(done)}"
+                raise PairOrderRefused(text, changed=True) from error
             except BrokerRefused as error:
                 # The account was refused before anything changed, so that error is raised as it is.
-                if number == 0 and isinstance(error, AccessRefused):
+                if not done and isinstance(error, AccessRefused):
                     raise
-                # The slave has refused to take over. End the master's pause, which leaves the pair
-                # unchanged.
-                if paused is not None:
-                    resume = msgspec.structs.replace(paused.action, kind="resume")
-                    await send_action(self._calls, paused.address, resume)
-                done = [one for one in plan.steps[:number] if one is not paused]
-                raise _refuse_after(done, f"{step.address} refused: {error.remark}") from error
-            paused = step if asked.kind == "pause" else None
-            status = await self._wait_until_in_force(plan, step, status, wait_s)
+                raise await self._give_up(step, error, done) from error
+            status = await self._wait_until_in_force(plan, step, status, wait_s, done)
+            done.append(step)
         return status
 
+    async def _give_up(
+        self, step: PairStep, error: BrokerRefused, done: list[PairStep]
+    ) -> PairOrderRefused:
+        """End the pause of a switchover that was refused, and return what remains changed."""
+        is_untouched = error.code in UNCHANGED_CODES or isinstance(error, AccessRefused)
+        text = f"{step.address} {'refused' if is_untouched else 'failed'}: {error.remark}"
+        if done and done[-1].action.kind == "pause":
+            resume = msgspec.structs.replace(done[-1].action, kind="resume")
+            try:
+                await send_action(self._calls, done[-1].address, resume)
+            except (ClientError, Unreachable) as failure:
+                text += f"; the master's pause was not ended: {failure}"
+            else:
+                done = done[:-1]
+        return PairOrderRefused(text + _describe_done(done), changed=bool(done) or not is_untouched)
+
     async def _wait_until_in_force(
-        self, plan: PairPlan, step: PairStep, status: MemberStatus, wait_s: float
+        self,
+        plan: PairPlan,
+        step: PairStep,
+        status: MemberStatus,
+        wait_s: float,
+        done: list[PairStep],
     ) -> MemberStatus:
-        """Ask the replica until the step is in force."""
+        """Ask the replica until the step is in force. `done` are the steps before it."""
         now: MemberStatus | str = status
         with anyio.move_on_after(wait_s):
             while True:
@@ -172,4 +192,4 @@ class Pairs:
                 now = await status_of(self._calls, step.address, plan.broker_name)
         what = f"it is {state_text(now.state)}" if isinstance(now, MemberStatus) else now
         text = f"the command was accepted, but is not in effect after {wait_s:g} s: {what}"
-        raise NotInForce(f"{step.address}: {text}")
+        raise NotInForce(f"{step.address}: {text}{_describe_done(done)}")

@@ -5,12 +5,17 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 import pytest
+from msgspec.structs import replace
 
 from broker_trio.client.admin.pairs import pairs
 from broker_trio.client.errors import BrokerRefused
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.pair import FailoverStatus, PairState, ReplicaSet
 from broker_trio.remoting.client import Unreachable
+from broker_trio.wire.bodies import pair as bodies
 from tests.unit.cli.pair.fake_pair import (
     ADDRESSES,
+    A,
     B,
     FakePair,
     degraded,
@@ -20,6 +25,7 @@ from tests.unit.cli.pair.fake_pair import (
     slave_down,
     slave_fenced,
 )
+from tests.unit.client.fake_net import no, yes
 
 __all__ = ["pair", "run"]  # fixtures
 
@@ -179,3 +185,68 @@ def test_a_failed_second_step_names_the_first(run, pair: FakePair, monkeypatch, 
     master_down(pair)
     ended = run("promote", "broker-a/2", "--one-copy", "--yes", code=1)
     assert "done before: broker-a/2 creates an epoch record" in ended.stderr
+
+
+def slave_is_a_learner(pair: FakePair) -> None:
+    """The pair has a third replica, which is the slave, and broker-a/2 may step in for it."""
+    status, act = pair.status, pair.act
+
+    def status_of_three(address, *, table=False):
+        found = status(address, table=table)
+        if address == ADDRESSES[A]:
+            others = ReplicaSet({ADDRESSES[B]: 2, "127.0.0.1:10931": 3})
+            return replace(found, replica_set=others, failover=FailoverStatus())
+        return replace(found, state=PairState.LEARNER) if address == ADDRESSES[B] else found
+
+    def act_as_three(address, action):
+        if action.kind != "replace":
+            return act(address, action)
+        pair.orders.append("replace")
+        return yes(bodies.encode(pair.status(address)))
+
+    pair.status, pair.act = status_of_three, act_as_three
+    pair.down.add("127.0.0.1:10931")
+
+
+TO_LEARNER = Case(
+    ("switchover", "broker-a/1", "broker-a/2"),
+    slave_is_a_learner,
+    ["replace", "pause", "handover"],
+    None,
+)
+STEPS = [
+    pytest.param(case, kind, id=f"{case.words[0]} {case.before.__name__} at {kind}")
+    for case in (*CASES, TO_LEARNER)
+    for kind in case.orders
+]
+
+
+@pytest.mark.parametrize(("case", "kind"), STEPS)
+@pytest.mark.parametrize("fault", ["refused", "cut", "refused, then cut"])
+def test_3_and_4_mean_that_nothing_changed(
+    run, pair: FakePair, monkeypatch, case: Case, kind: str, fault: str
+) -> None:
+    """Each step of each command fails. A pause that was ended again is no change."""
+    send_action = pairs.send_action
+
+    async def fail(calls, address, action):
+        if action.kind == kind and fault != "cut":
+            raise BrokerRefused(address, ResponseCode.ILLEGAL_OPERATION, "no")
+        if action.kind in {kind, "resume"} and fault != "refused":
+            raise Unreachable(address, "cut", sent=False)
+        return await send_action(calls, address, action)
+
+    monkeypatch.setattr(pairs, "send_action", fail)
+    case.before(pair)
+    ended = run(*case.words, "--yes")
+    has_changed = pair.orders not in ([], ["pause", "resume"])
+    assert ended.exit_code == (1 if has_changed else 4 if fault == "cut" else 3), ended.output
+    assert ("done before: " in ended.stderr) == has_changed
+
+
+def test_a_switchover_to_a_slow_learner_says_that_the_slave_was_dropped(run, pair: FakePair):
+    slave_is_a_learner(pair)
+    pair.act = lambda *_: no(ResponseCode.SERVICE_NOT_AVAILABLE, "the slave was dropped, but")
+    ended = run(*TO_LEARNER.words, "--yes", code=1)
+    assert "failed: the slave was dropped, but" in ended.stderr
+    assert "next: broker-trio pair status broker-a" in ended.stderr

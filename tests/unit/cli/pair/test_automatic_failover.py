@@ -92,6 +92,11 @@ def test_a_pause_names_silent_replicas_and_fails_without_any(run, pair):
     assert run("pair", "pause", NAME).exit_code == 4
 
 
+def test_a_resume_that_misses_a_replica_is_not_done(run, pair):
+    pair.down.add(ADDRESSES[B])
+    assert f"no response from {ADDRESSES[B]}" in run("pair", "resume", NAME, code=1).stderr
+
+
 @pytest.mark.parametrize("span", ["soon", "0s", "2d"])
 def test_a_pause_needs_a_time_that_ends(run, span):
     done = run("pair", "pause", NAME, "--for", span)
