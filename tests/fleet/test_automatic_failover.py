@@ -141,7 +141,9 @@ def test_a_stalled_master_loses_the_address(pair: Fleet, producer: Driver) -> No
             wait_for_holders(pair, other(old))
     finally:
         faults.resume(old, unit("broker", old))
-    assert pair.play("failover", pair="broker-a").changed_tasks == set()
+    pair.wait_until_healthy()
+    late = pair.play("failover", pair="broker-a", good=False)
+    assert (late.changed_tasks, "needs no failover" in late.failures) == (set(), True)
     assert pair.master() == other(old)
 
 

@@ -140,7 +140,7 @@ PAIRS = (
         meaning="Of three replicas, the one that is not in sync does not respond, has not caught up, has a full or hanging disk, or has just stalled. After a failover, that is the former master.",
         affected="None yet. If another replica fails, the pair runs degraded or refuses sends.",
         steps=[
-            f"{PAIR} It says why no learner could step in.",
+            f"{PAIR} It says why no spare replica is ready.",
             "If the learner is copying the log, let it finish: the panel *Time left* says how long it needs.",
             "If its disk is full, see [DiskRefusing](DiskRefusing.md).",
         ],

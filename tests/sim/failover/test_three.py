@@ -33,7 +33,9 @@ def test_pair_status_says_whether_a_learner_could_step_in():
         await run.kill(SLAVE)
         await three.members_are(run, MASTER, LEARNER)
         found = await judge(run)
-        assert found.problem == "no learner could step in: none responds to the master"
+        assert found.problem == (
+            "no spare replica is ready for the next failure: pair/2 on b1 does not respond"
+        )
         assert found.instruction.is_slave_in_sync
         await run.up(SLAVE)
         await trio.sleep(3.0)

@@ -8,6 +8,7 @@ pairs.py      `mq.admin.pairs`, which programs and the command line call
 statuses.py   asks every replica and nameserver; view.py: holds their responses, and the checks
 verdict.py    judges a view; plans.py: turns a view into the actions of a command
 failover.py   whom a manual failover fences and promotes; stores.py: which replica lost its store
+automatic.py  tells the verdict what a pair is about to do by itself
 report.py     reads `pair status --json` back into a view, for the playbooks
 
 broker/pair/ defines a store id, a proposal and a promised epoch. In a master's status, `follower`

@@ -15,9 +15,10 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from broker_trio.client.admin.pairs.plans import plan_force, plan_promote
-from broker_trio.client.admin.pairs.verdict import Instruction, verdict
+from broker_trio.client.admin.pairs.verdict import Instruction, find_replacement, verdict
 from broker_trio.client.admin.pairs.view import (
     PairView,
+    is_master_shut_off,
     kept_of,
     label,
     successor,
@@ -56,20 +57,17 @@ class Failover(NamedTuple):
 def plan_failover(view: PairView, wanted: str = "", *, accept_loss: bool = False) -> Failover:
     """Plan a failover to the NAME/ID `wanted`, or else to the pair's successor.
 
-    - NEEDLESS: an automatic pair already has a master that takes sends.
-    - REFUSED: its master needs another repair; or the slave is in sync and no replica was named,
-      so a switchover is the safe way; or `promote` would refuse after the fence.
+    - NEEDLESS: the failover is done. The master of an automatic pair takes sends, and is the one
+      that was named, or has taken over from a replica that is not in sync again yet.
+    - REFUSED: its master needs another repair, or none; or the slave is in sync and no replica was
+      named, so a switchover is the safe way; or `promote` would refuse after the fence.
     - UNREACHABLE: the replica to promote does not respond.
     - PROMOTE: otherwise. The other replica is fenced first if it responds and has itself on record
       as the master.
     """
     todo = verdict(view).instruction
     if view.master is not None and _keeps_its_master(view, todo, wanted):
-        if todo.kind in NO_SENDS | NO_ACKS or view.master.refusal or who_cannot_connect(view):
-            text = f"{view.broker_name} has a problem that a failover does not fix"
-            return Failover(FailoverOutcome.REFUSED, text=f"{text}: {_advise(todo)}")
-        text = f"not fenced, the pair needs no failover: {todo.text}"
-        return Failover(FailoverOutcome.NEEDLESS, label(view.master), text=text)
+        return _leave_master(view, view.master, todo, wanted)
     if todo.is_slave_in_sync and not wanted:
         return Failover(FailoverOutcome.REFUSED, text=_explain_refusal(view.broker_name, todo))
     target = view.find(wanted) if wanted else successor(view)
@@ -91,6 +89,21 @@ def plan_failover(view: PairView, wanted: str = "", *, accept_loss: bool = False
     if others:
         text = f"{view.describe(others[0])} is no master, so it is not fenced"
     return Failover(FailoverOutcome.PROMOTE, to, text=text)
+
+
+def _leave_master(view: PairView, master: MemberStatus, todo: Instruction, wanted: str) -> Failover:
+    """Say why an automatic pair keeps its master: the failover is done, or is no remedy."""
+    name = view.broker_name
+    if todo.kind in NO_SENDS | NO_ACKS or master.refusal or who_cannot_connect(view):
+        text = f"{name} has a problem that a failover does not fix: {_advise(todo)}"
+    elif wanted or (_has_taken_over(master) and not todo.is_slave_in_sync):
+        text = f"not fenced, the pair needs no failover: {todo.text}"
+        return Failover(FailoverOutcome.NEEDLESS, label(master), text=text)
+    elif todo.is_slave_in_sync:
+        text = _explain_refusal(name, todo)
+    else:
+        text = f"{name} needs no failover, as its master works: {_advise(todo)}"
+    return Failover(FailoverOutcome.REFUSED, text=text)
 
 
 def _with_fence(view: PairView, replica: MemberStatus) -> PairView:
@@ -123,14 +136,18 @@ def _keeps_its_master(view: PairView, todo: Instruction, wanted: str) -> bool:
     if master.failover.disk_ms >= DISK_HANGS_MS or len(view.replicas) < 2:
         return False
     # The master has a lease, but nobody can connect to it, and its slave could replace it.
-    if todo.kind == "promote" and not wanted:
+    if is_master_shut_off(view) and find_replacement(view) is not None and not wanted:
         return False
     # The operator wants the other replica, or has named none while the pair takes no sends.
     if wanted not in {"", label(master)} or (todo.kind in NO_SENDS and not wanted):
         return False
     # The master got its role automatically, or has no slave in sync that could replace it.
-    took_over = any(one.kind in {"takeover", "handover"} for one in master.failover.actions)
-    return took_over or not todo.is_slave_in_sync
+    return _has_taken_over(master) or not todo.is_slave_in_sync
+
+
+def _has_taken_over(master: MemberStatus) -> bool:
+    actions = () if master.failover is None else master.failover.actions
+    return any(one.kind in {"takeover", "handover"} for one in actions)
 
 
 def _explain_refusal(name: str, todo: Instruction) -> str:

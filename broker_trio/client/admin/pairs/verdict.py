@@ -6,7 +6,7 @@ says what an operator should do now:
 
 ok       nothing, or nothing urgent             promote  there is no master, and a replica can be it
 wait     it recovers, or a host must return     finish   run an interrupted command again
-degrade  the slave is gone, sends are refused   restore  degraded: repair the other replica
+degrade  the slave is gone, sends are refused   restore  one copy: repair the other replica
 adopt    too many nameservers lost records      loss     no store is sure to be complete
 rejoin   end a fence, the only obstacle         free     the slave is in sync, but a disk is full
 verify   the slave is in sync, but a store has damage or has lost messages
@@ -15,6 +15,8 @@ drained  the slave is in sync, but an operator has taken the pair out of produce
 apply    the slave is in sync, but the master's `replication.mode` is not in effect
 reconnect  the slave is in sync, but a cut would stop a failover, or a nameserver lacks the route
 recover  most nameservers are silent, and the pair needs them
+
+No command is advised for what the pair is about to do by itself (automatic.py).
 
 In a master's status, `refusal` says why it refuses sends, and `unanswered` why its own requests to
 each address fail. In a nameserver's, `record` is the epoch record that it holds, and `forgot` says
@@ -25,6 +27,7 @@ from shlex import quote
 from typing import NamedTuple
 
 from broker_trio.client.admin.integrity.damage import describe_damage
+from broker_trio.client.admin.pairs import automatic
 from broker_trio.client.admin.pairs.cuts import (
     describe_cut,
     find_silent_replicas,
@@ -66,6 +69,7 @@ from broker_trio.model.parse.sizes import size_text
 NO_MASTER = "no master holds a lease"
 UNREACHABLE = "the master is unreachable from here"
 PORT_UNREACHABLE = "the master's port is unreachable"
+INTERRUPTED = "a command was interrupted halfway"
 REPAIR = "check the firewall and the address of its host"
 UNHEARD = "the master is cut off from the nameservers"
 
@@ -286,25 +290,32 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
     kept = kept_of(master)
     for status in view.replicas.values():
         if status is not master and kept_of(status).promised > kept.promised:
-            text = (
-                f"{view.describe(status)} awaits epoch {kept_of(status).promised.counter}: a "
-                f"command was interrupted halfway; to cancel it, let the master "
-                f"{view.describe(master)} create a higher epoch record"
-            )
-            return "a command was interrupted halfway", _advise("finish", text, "promote", master)
+            return INTERRUPTED, _advise_on_higher_promise(view, master, status)
     if len(kept.established.members) == 2:
         return _judge_two_members(view, master)
     degraded = f"{view.describe(master)} runs degraded"
     if master.follower:
         slave = view.locate(view.name_store(master.follower))
         text = f"{degraded} until {slave}, which is replicating, is in sync"
-        todo = _advise("wait", text, "undegrade", master)
+        todo = Instruction("wait", text)
     elif _find_exhausted(view) not in (None, master):
         todo = Instruction("restore", f"{degraded}: make room on the slave's disk")
     else:
         text = f"{degraded}, and no slave is attached: {_explain_missing_slave(view, master)}"
         todo = Instruction("restore", text)
     return "the pair is degraded", todo
+
+
+def _advise_on_higher_promise(
+    view: PairView, master: MemberStatus, other: MemberStatus
+) -> Instruction:
+    """Advise on a replica that follows no master until there is an epoch above its promise."""
+    fact = f"{view.describe(other)} awaits epoch {kept_of(other).promised.counter}: {INTERRUPTED}"
+    name = view.describe(master)
+    if automatic.renews_its_record(view, master):
+        return Instruction("wait", f"{fact}; the master {name} cancels it by itself")
+    text = f"{fact}; to cancel it, let the master {name} create a higher epoch record"
+    return _advise("finish", text, "promote", master)
 
 
 def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
@@ -348,8 +359,14 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
     if slave is None:
         problem = "its slave is unreachable from here"
     if not problem and master.learner_problem:
-        problem = f"no learner could step in: {master.learner_problem}"
+        problem = f"no spare replica is ready for the next failure: {_explain_spare(view, master)}"
     return problem, Instruction("ok", f"{text}; {problem}" if problem else text)
+
+
+def _explain_spare(view: PairView, master: MemberStatus) -> str:
+    """Say why no learner is ready. The master's own text does not name a replica that is down."""
+    silent = [view.locate(name) for name in view.silent_replicas.values()]
+    return "; ".join(f"{name} does not respond" for name in silent) or master.learner_problem
 
 
 def _advise_on_changed_mode(view: PairView, master: MemberStatus) -> Instruction | None:
@@ -376,6 +393,9 @@ def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instructio
     text = f"{view.describe(master)} has no slave in sync"
     if kept_of(master).established.min == 1:
         return Instruction("wait", f"{text}; it keeps acknowledging with one copy")
+    if automatic.drops_its_slave(view, master):
+        text += ": it goes on without that slave by itself, at the next send or sooner"
+        return Instruction("wait" if master.follower else "restore", text)
     return _advise("degrade", f"{text}: sends are refused until one is in sync", "degrade", master)
 
 
@@ -479,14 +499,16 @@ def _advise_on_cut_off_master(view: PairView, fact: str) -> Instruction:
 
 def _advise_on_replacing(view: PairView, repair: str) -> Instruction | None:
     """Advise a promotion beside the repair of a master that still runs, if that would work."""
-    best = _find_replacement(view)
+    best = find_replacement(view)
     if best is None:
         return None
+    if automatic.takes_over(view, best):
+        return Instruction("wait", f"{repair}; {view.describe(best)} takes over by itself")
     text = f"{repair}, or promote {view.describe(best)}"
     return Instruction("promote", text, _build_promote_command(best), label(best))
 
 
-def _find_replacement(view: PairView) -> MemberStatus | None:
+def find_replacement(view: PairView) -> MemberStatus | None:
     """Return the slave whose promotion would be safe, and would reach the nameservers."""
     best = successor(view)
     if best is None or best is view.last_master:
@@ -522,7 +544,7 @@ def _advise_on_lost_data(view: PairView) -> str:
         ". It accepts connections, but its slave gets no response either: check its host for a "
         "firewall that drops data, and for a wrong MTU (ping -M do -s 1472 HOST)"
     )
-    best = _find_replacement(view)
+    best = find_replacement(view)
     if best is not None:
         text += f". Only if the clients' sends fail, run `{_build_promote_command(best)}`"
     return text
@@ -652,10 +674,12 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
     ]
     if len(refusing) > view.nameserver_count - majority(view.nameserver_count):
         return _advise_on_promotion(view)
-    text = (
-        f"{view.describe(status)} proposed epoch {proposed.epoch.counter}, which is not in effect: "
-        f"run it again{_list_unreached(status)}"
+    fact = (
+        f"{view.describe(status)} proposed epoch {proposed.epoch.counter}, which is not in effect"
     )
+    if automatic.finishes_its_proposal(view, status):
+        return Instruction("wait", f"{fact}: it finishes that by itself{_list_unreached(status)}")
+    text = f"{fact}: run it again{_list_unreached(status)}"
     if proposed.forced:
         return _advise_accepting_loss("finish", text, status)
     return _advise("finish", text, kind, status)
@@ -675,6 +699,8 @@ def _advise_on_promotion(view: PairView) -> Instruction:
     best = successor(view)
     assert best is not None, "a pair whose replicas are all silent was judged before"
     if not against_promoting(view, best):
+        if automatic.takes_over(view, best):
+            return Instruction("wait", f"{_describe_copy(view, best)}, and takes over by itself")
         # The other replica is silent and sends need two copies, so they would fail without
         # --one-copy.
         is_alone = len(view.replicas) == 1 and kept_of(best).established.min == 2

@@ -127,6 +127,26 @@ class PairView(NamedTuple):
         ]
         return bool(pair) and all(one is not None and one.peer_is_auto for one in pair)
 
+    @property
+    def silent_replicas(self) -> dict[str, str]:
+        """Return the NAME/ID, by address, of each silent replica that another one names as a peer.
+
+        A replica that has never responded to the others has "?" for its id, if two could be meant.
+        """
+        ids: dict[str, int] = {}
+        for status in self.replicas.values():
+            for address, replica_id in status.peers.items():
+                if address in self.silent:
+                    ids[address] = ids.get(address) or replica_id
+        taken = {*ids.values(), *(status.replica_id for status in self.replicas.values())}
+        free = next(number for number in count(1) if number not in taken)
+        is_ambiguous = list(ids.values()).count(0) > 1
+        unnamed = f"{self.broker_name}/?" if is_ambiguous else replica_name(self.broker_name, free)
+        return {
+            address: replica_name(self.broker_name, replica_id) if replica_id else unnamed
+            for address, replica_id in sorted(ids.items())
+        }
+
     def name_store(self, store_id: StoreId) -> str:
         """Return NAME/ID of the replica with this store, or the store's id if none responded."""
         for status in self.replicas.values():
@@ -137,6 +157,8 @@ class PairView(NamedTuple):
     def locate(self, name: str) -> str:
         """Return NAME/ID with its host, as "broker-a/1 on mq-2". It need not have responded."""
         addresses = {label(one): one.address for one in self.replicas.values()}
+        for address, silent in self.silent_replicas.items():
+            addresses.setdefault(silent, address)
         for one in self.replicas.values():
             addresses.setdefault(label_of_peer(one), one.peer)
         if host := self.hosts.get(name):
