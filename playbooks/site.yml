@@ -71,3 +71,10 @@
       when: not ansible_check_mode
       run_once: true
       tags: [summary]
+
+    - name: Fail if a host was left out
+      ansible.builtin.fail:
+        msg: "{{ groups | broker_trio.cluster.left_out_failure }}"
+      when: "'hosts_down' in groups"
+      run_once: true
+      tags: [always]

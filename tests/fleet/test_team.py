@@ -130,7 +130,8 @@ def test_dead_nameserver_is_left_out_and_then_replaced(team: Team) -> None:
     """That nothing else changes also shows that the recovered secrets are the right ones."""
     team.lab.power_off("ns3")
     team.variables["topics"] = [*team.variables["topics"], {"name": "meanwhile"}]
-    play = team.play("site")
+    play = team.play("site", good=False)
+    assert (play.code, "ns3 is unreachable, and this run" in play.failures) == (2, True)
     assert play.changed_tasks == {("ns1", "Apply topics")}
     assert "broker_trio.cluster.replace_nameserver" in summary_of(play)
 

@@ -83,6 +83,7 @@ FILTERS = (
     hosts_down.down_hosts,
     hosts_down.down_host_problems,
     hosts_down.is_down,
+    hosts_down.left_out_failure,
     hosts_down.play_pattern,
     hosts_down.down_host_refusal,
     hosts_down.restart_obstacles,

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from tests.unit.playbooks.playbooks import filters
+from tests.unit.playbooks.tasks import find_task
 
 f = vars(filters())
 RELEASE = "0.13.0-aaaaaaaa"
@@ -59,6 +60,15 @@ def test_unsafe_run_is_refused_with_advice(down: list[str], release: str, reason
     first, *advice = f["down_host_problems"](*cluster(*down), release, "")
     assert first == reason
     assert [line.partition(",")[0] for line in advice] == [f"next: start {host}" for host in down]
+
+
+def test_deployment_that_left_a_host_out_fails_at_its_end() -> None:
+    task = find_task("site.yml", "Fail if a host was left out", "msg")
+    _, groups = cluster("ns3")
+    assert task.evaluate("when", {"groups": groups})
+    assert task.evaluate("msg", {"groups": groups}).startswith("ns3 is unreachable, and this run")
+    del groups["hosts_down"]
+    assert not task.evaluate("when", {"groups": groups})
 
 
 def test_change_of_a_mode_is_refused_while_a_host_is_down() -> None:

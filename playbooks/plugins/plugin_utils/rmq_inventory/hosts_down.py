@@ -3,7 +3,8 @@
 preflight.yml calls it after it has tried to read every host, and before anything is changed. A host
 is *down* if ssh does not reach it while other hosts are deployed. There are two outcomes:
 
-    the run is safe without it ──────────────▶ the group `hosts_down`, which later plays leave out
+    the run is safe without it ──────────────▶ the group `hosts_down`, which later plays leave out;
+                                               site.yml does all the rest, and then fails
     the run is not safe without it ──────────▶ preflight refuses
 
 In a new cluster no host counts as down: one that does not respond is a mistake in the inventory.
@@ -104,6 +105,12 @@ def down_notes(hostvars: HostVars, groups: Groups) -> list[str]:
     if down_hosts(groups, SERVER_GROUPS):
         notes.append("pairs survive the failures above only while all their hosts are up")
     return notes
+
+
+def left_out_failure(groups: Groups) -> str:
+    """The last words of a deployment that has done its work on all hosts but those that are down."""
+    reason = "this run has done its work only on the other hosts"
+    return "\n".join(down_host_refusal(groups, groups[DOWN], [reason]))
 
 
 def down_host_problems(hostvars: HostVars, groups: Groups, release: str, need: str) -> list[str]:
