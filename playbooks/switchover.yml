@@ -18,6 +18,7 @@
       ansible.builtin.command:
         argv: ["{{ broker_program }}", pair, status, "{{ pair }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
       register: switchover_before
+      failed_when: switchover_before.stdout | default('') | length == 0 # it exits with 1 on a fault, which the switchover judges itself
       changed_when: false
       check_mode: false
       delegate_to: "{{ asking_host }}"

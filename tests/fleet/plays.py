@@ -250,8 +250,9 @@ class Fleet:
         return done
 
     def pair(self) -> dict[str, Any]:
-        """`pair status broker-a`."""
-        reported: dict[str, Any] = json.loads(self.program("pair", "status", "broker-a", "--json"))
+        """`pair status broker-a`, whether the pair is healthy or not."""
+        printed = self.program("pair", "status", "broker-a", "--json", code=None)
+        reported: dict[str, Any] = json.loads(printed)
         return reported
 
     def master_status(self) -> tuple[str, dict[str, Any]] | None:

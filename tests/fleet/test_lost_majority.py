@@ -147,7 +147,8 @@ def test_returning_hosts_stand_down_and_the_new_ones_have_everything(fleet: Thre
     old = f"{fleet.lab.plan.host(LOST[1]).address}:10911"
 
     def has_stood_down() -> bool:
-        return "declared lost" in fleet.program("pair", "status", "broker-a", "--replica", old)
+        words = ("pair", "status", "broker-a", "--replica", old)
+        return "declared lost" in fleet.program(*words, code=None)
 
     wait_for(has_stood_down, "the old master to stand down", 120)
     fleet.wait_until_healthy()

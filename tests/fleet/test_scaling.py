@@ -115,7 +115,7 @@ def test_decommission_stops_an_empty_pair_and_keeps_its_files(small: Small) -> N
     again = small.play("decommission", **DECOMMISSION)
     assert again.changed_tasks == set()
     assert "broker-trio pair pause" not in again.output
-    assert "or it was decommissioned" in small.program("pair", "status", "broker-a")
+    assert "or it was decommissioned" in small.program("pair", "status", "broker-a", code=1)
 
 
 def test_playbooks_pass_over_the_hosts_of_a_decommissioned_pair(small: Small) -> None:

@@ -63,7 +63,7 @@ class Migration:
     def status(self) -> dict[str, Any]:
         """What our slave says of itself."""
         code, reported = self.command("pair", "status", "broker-a")
-        assert code == 0
+        assert code in {0, 1}  # 1 while it cannot copy its master
         (found,) = reported["classic"].values()
         assert isinstance(found, dict)
         return found

@@ -188,7 +188,7 @@ def test_up_does_not_play_for_the_person(home: Path, tmp_path: Path) -> None:
         nameservers = read_until(running, "Commands need").partition("-n ")[2].strip().strip("'")
         leave_time_for("a restart of the master by `up`", 15)
         pair = [*PROGRAM, "pair", "status", "broker-a", "--json", "-n", nameservers]
-        reported = json.loads(subprocess.run(pair, capture_output=True, check=True).stdout)
+        reported = json.loads(subprocess.run(pair, capture_output=True, check=False).stdout)
         (words,) = re.findall(
             "broker-trio (promote .*--one-copy)", reported["instruction"]["command"]
         )

@@ -84,7 +84,7 @@ def test_different_damage_is_repaired_and_the_same_is_reported_as_lost(pair, sto
     for store in stores:
         flip_bit(store, b"message 300")
     assert "topic orders, queue 0, offset " in type_command(pair, "verify", code=1).stdout
-    status = json.loads(type_command(pair, "pair status broker-a --json").stdout)
+    status = json.loads(type_command(pair, "pair status broker-a --json", code=1).stdout)
     assert (status["whole"], status["instruction"]["verb"]) == (False, "verify")
     assert plugin("module_utils/rmq_pairs.py").is_in_sync(status)
     findings = json.loads(type_command(pair, "doctor --json", code=1).stdout)["findings"]
@@ -98,7 +98,7 @@ def test_giving_up_lists_the_messages_and_needs_a_yes(pair, stores):
     pair.b.stop()
     flip_bit(stores[0], b"message 020")
     assert "waits for a repair" in type_command(pair, "verify", code=1).stderr
-    assert "waits for a repair" in type_command(pair, "pair status broker-a").stdout
+    assert "waits for a repair" in type_command(pair, "pair status broker-a", code=1).stdout
     refusal = type_command(pair, "verify broker-a --give-up", code=3).stderr
     assert "topic orders, queue 0, offsets " in refusal
     assert "The other replica may have a good copy" in refusal
@@ -127,7 +127,7 @@ def test_start_that_waits_after_a_clean_stop_shows_in_the_metrics(pair, stores):
     with ThreadPoolExecutor() as threads:
         starting = threads.submit(pair.a.start)
         wait_for(is_shown, "the metrics of a start that waits")
-        assert "doctor --host" in type_command(pair, "pair status broker-a").stdout
+        assert "doctor --host" in type_command(pair, "pair status broker-a", code=1).stdout
         pair.b.start()
         starting.result()
     pair.wait_healthy()

@@ -249,7 +249,10 @@ def status(
     as_json: bool,
     target: ClusterTarget,
 ) -> None:
-    """Show the status of the pair BROKER_NAME, and what to do next."""
+    """Show the status of the pair BROKER_NAME, and what to do next.
+
+    Exits with 1 unless the pair is healthy.
+    """
     print_status(target, broker_name, replicas or (), as_json=as_json)
 
 

@@ -1,5 +1,7 @@
 """`pair status` prints the statuses of a pair's replicas and nameservers, and what to do next.
 
+It exits with 1 unless the pair is healthy, also with `--json`.
+
 A replica's established record and its `promised` epoch are part of `kept`, the state on its disk.
 The promised epoch is the higher one while a change is under way.
 
@@ -27,7 +29,7 @@ from broker_trio.cli.common.output import print_json, print_table
 from broker_trio.cli.pair.work import list_work
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.plans import plan_classic
-from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.verdict import PairVerdict, verdict
 from broker_trio.client.admin.pairs.view import (
     PairView,
     is_lost,
@@ -45,7 +47,7 @@ from broker_trio.model.pair import (
 )
 from broker_trio.ops.connection.advice import nameserver_option, next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.errors import NobodyReached
+from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.integrity.texts import describe_store
 from broker_trio.ops.text import one_line, time_text
 
@@ -64,7 +66,10 @@ DEEDS: Final = {
 def print_status(
     target: ClusterTarget, name: str, replicas: tuple[str, ...], *, as_json: bool
 ) -> None:
-    """Print the status. Raises `NobodyReached` if no replica and no nameserver responds."""
+    """Print the status, and then raise `Failure` unless the pair is healthy.
+
+    Raises `NobodyReached` at once if no replica and no nameserver responds.
+    """
 
     async def fetch_view(cluster: Cluster) -> PairView:
         return await cluster.admin.stores.add_reports(
@@ -75,18 +80,28 @@ def print_status(
     # Only slaves of an Apache master have responded: this is a migration, and not yet a pair.
     if view.classic and not view.replicas:
         print_classic(target, view, as_json=as_json)
+        if problems := _list_classic_problems(view):
+            raise Failure(f"{name} is not healthy: {'; '.join(problems)}")
         return
     if not view.replicas and not view.nameservers:
         why = "; ".join(f"{address}: {text}" for address, text in sorted(view.silent.items()))
         raise NobodyReached(f"cannot find the pair {name}: {why or 'no such broker name'}")
     found = verdict(view)
+    _print_pair(target, view, found, as_json=as_json)
+    if not found.is_healthy:
+        raise Failure(f"{name} is not healthy: {found.problem}")
+
+
+def _print_pair(
+    target: ClusterTarget, view: PairView, found: PairVerdict, *, as_json: bool
+) -> None:
     todo = found.instruction
     command = next_command(todo.command, target)
     work = list_work(view, target)
     if as_json:
         print_json(
             {
-                "broker_name": name,
+                "broker_name": view.broker_name,
                 "owner": found.master,
                 "whole": found.is_healthy,
                 "in_sync": todo.is_slave_in_sync,
@@ -107,7 +122,9 @@ def print_status(
         )
         return
     columns = ("replica", "address", "state", "epoch", "copies", "lease", "end", "on disk", "")
-    print_table("", columns, [_row(address, one) for address, one in view.replicas.items()])
+    rows = [_row(address, one) for address, one in view.replicas.items()]
+    rows += [_silent_row(address, name) for address, name in view.silent_replicas.items()]
+    print_table("", columns, sorted(rows, key=lambda row: row[:2]))
     lags = _lag_rows(view)
     if lags:
         print_table("", ("behind", "reported by", "bytes", "messages", "seconds", ""), lags)
@@ -203,6 +220,15 @@ def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> No
             )
 
 
+def _list_classic_problems(view: PairView) -> list[str]:
+    """Say which slaves cannot copy their Apache master. A promoted one no longer tries to."""
+    return [
+        f"{label(one)}: {one.classic.problem}"
+        for one in view.classic.values()
+        if one.classic and one.classic.problem and not plan_classic(view, one, None).already
+    ]
+
+
 def _classic_row(address: str, status: MemberStatus) -> tuple[Any, ...]:
     """Return a slave's row. "tables" is the age of its copy of topics, groups and offsets."""
     following = status.classic
@@ -225,6 +251,10 @@ def _row(address: str, status: MemberStatus) -> tuple[Any, ...]:
     lease = f"{status.lease_ms / 1_000:.1f} s" if status.lease_ms else "–"
     where = (status.log_end, status.durable_end, status.warning)
     return (label(status), address, state_name(status.state), epoch, copies, lease, *where)
+
+
+def _silent_row(address: str, name: str) -> tuple[Any, ...]:
+    return (name, address, "no response", "–", "–", "–", "–", "–", "")
 
 
 def _format_copies(record: EpochRecord) -> str:

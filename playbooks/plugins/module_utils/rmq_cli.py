@@ -12,6 +12,7 @@ from itertools import takewhile
 from typing import Any
 
 PROGRAM = "/opt/broker-trio/current/bin/broker-trio"
+FAILED = 1
 UNKNOWN_OUTCOME = 5
 NOTHING_DONE = ", nothing was done"
 MEANINGS = {
@@ -51,6 +52,14 @@ class CommandResult:
     def advice(self):
         """What the command suggests doing, which it prints after "next:" below an error."""
         return " ".join(self.text.partition("\n next: ")[2].split())
+
+    @property
+    def has_report(self):
+        """Whether a command that judges, such as `pair status`, has printed what it found.
+
+        It exits with 1 if that is a fault. A failure to find out prints no JSON.
+        """
+        return self.code in (0, FAILED) and bool(self.data)
 
     @property
     def meaning(self):
@@ -126,6 +135,10 @@ class Cli:
     def must(self, *words, **options):
         """Run a command and return its JSON. A non-zero exit code fails the module."""
         return self.checked(self.ask(*words, **options), words)
+
+    def report(self, result, words):
+        """Return the JSON of a command that judges, whatever its verdict. Else fail the module."""
+        return result.data if result.has_report else self.checked(result, words)
 
     def checked(self, result, words):
         """Return a result's JSON, or fail the module if its exit code is not 0."""

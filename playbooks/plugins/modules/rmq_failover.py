@@ -108,7 +108,7 @@ class Steps:
 
     def read_status(self):
         words = ["pair", "status", self.params["pair"], *self.common]
-        return json.dumps(self.timed("look", self.cli.must, *words))
+        return json.dumps(self.cli.report(self.timed("look", self.cli.ask, *words), words))
 
     def fence(self, replica):
         """Fence the old master; return why that failed, or "".

@@ -242,7 +242,7 @@ class Inspection:
     def in_pair(self):
         pair = self.params["broker_name"]
         result = self.cli.ask_once("pair", "status", pair)
-        if result.code or not result.data:
+        if not result.has_report:
             self.add(unmet.PAIR, "pair %s: %s" % (pair, result.problem))
             return
         self.seen = result.data

@@ -166,7 +166,7 @@ class Bundle:
             self.lack(name, error)
             return
         self.keep(name, out + (("\n" + err) if err else ""))
-        if code:
+        if code and not (code == 1 and out):  # A command that reports a fault exits with 1.
             self.lack(name, "%s exited with %d" % (" ".join(command), code))
 
     def files(self, patterns):

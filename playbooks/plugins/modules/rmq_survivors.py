@@ -102,7 +102,7 @@ class SurvivorPromotion:
         options = ["--replica", ";".join(addresses), "--timeout", "2"]
         words = ["pair", "status", pair, *options]
         result = self.cli.ask(*words)
-        status = {} if result.code == UNREACHABLE else self.cli.checked(result, words)
+        status = {} if result.code == UNREACHABLE else self.cli.report(result, words)
         self.declared_lost += [at for at in addresses if at in status.get("declared_lost", [])]
         copies = list_copies(status)
         for replica in copies:

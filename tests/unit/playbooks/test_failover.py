@@ -67,6 +67,12 @@ def test_a_silent_master_is_not_waited_for() -> None:
     assert (commands, list(result["seconds"])) == ([STATUS, PROMOTE], ["look", "promote"])
 
 
+@pytest.mark.parametrize("code", [0, 1], ids=["0.13.0", "this release"])
+def test_a_status_that_reports_a_fault_does_not_stop_the_failover(code: int) -> None:
+    seen = view(replica(2, DETACHED))
+    assert play(seen, {STATUS: (code, printed(seen), "")})[1] == [STATUS, PROMOTE]
+
+
 def test_a_master_that_responds_is_fenced_first() -> None:
     """A refused fence is reported, and does not hold up the promotion."""
     cut_off = view(replica(1, NO_LEASE), replica(2, SLAVE))
@@ -200,21 +206,22 @@ def test_failover_prefers_a_slave_in_sync_and_fences_only_a_master(
 @pytest.mark.parametrize(
     ("state", "disk_ms", "to", "command_count"),
     [
-        (SLAVE, 0, "broker-a/2", 1),
+        (SLAVE, 0, None, 1),
         (DETACHED, 0, "broker-a/2", 1),
         (DETACHED, 9_000, "broker-a/1", 3),
     ],
 )
 def test_a_failover_leaves_a_pair_alone_that_was_faster(
-    state: PairState, disk_ms: int, to: str, command_count: int
+    state: PairState, disk_ms: int, to: str | None, command_count: int
 ) -> None:
-    """Unless the disk of its master hangs."""
+    """Unless the disk of its master hangs. Once the pair is healthy again, it is refused."""
     failover = FailoverStatus(peer_is_auto=True, disk_ms=disk_ms, actions=TOOK_OVER)
     master = followed_master(2, SWAPPED, failover=failover)
     result, commands = play(
         view(replica(1, state, SWAPPED, failover=AUTOMATIC), master, held=SWAPPED)
     )
-    assert (result["to"], len(commands)) == (to, command_count)
+    assert (result.get("to"), len(commands)) == (to, command_count)
+    assert result.get("rc") == (None if to else 3)
 
 
 @pytest.mark.parametrize("orders", [(), TOOK_OVER])

@@ -167,7 +167,7 @@ def ask_state(address: str, expect: str, known: list[str], problem: str = "") ->
     replicas[ONE]["replica_set"]["learner_problem"] = problem
     status = {"in_sync": True, "owner": "broker-a/1", "replicas": replicas}
     responses = {
-        "pair status broker-a": (0, json.dumps(status), ""),
+        "pair status broker-a": (1 if problem else 0, json.dumps(status), ""),
         "cluster list": (0, json.dumps({"brokers": [{"address": address}]}), ""),
     }
     played = Played(

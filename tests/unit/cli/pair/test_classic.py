@@ -27,6 +27,11 @@ def test_status_shows_progress_and_the_next_step(run: Run) -> None:
         assert text in shown.output
 
 
+def test_status_fails_if_the_slave_cannot_copy(run: Run, follower: FakeFollower) -> None:
+    follower.following = msgspec.structs.replace(LEVEL, problem="connection refused")
+    assert f"{NAME}/1: connection refused" in run("pair", "status", NAME, code=1).stderr
+
+
 def test_it_is_not_promoted_beside_its_master(run: Run, follower: FakeFollower) -> None:
     done = run("promote", f"{NAME}/1", "--yes", "--wait", "0.1", code=3)
     assert f"the old master {MASTER} is still running" in done.stderr

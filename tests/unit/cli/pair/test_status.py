@@ -143,3 +143,10 @@ def test_an_emptied_store_shows_no_count_of_copies():
     lines = read_status(Emptied()).splitlines()
     assert "2 of 2" in next(line for line in lines if ADDRESSES[A] in line)
     assert " of " not in next(line for line in lines if ADDRESSES[B] in line)
+
+
+def test_a_dead_replica_keeps_its_row():
+    pair = FakePair()
+    pair.down.add(ADDRESSES[A])
+    rows = [line.split()[:4] for line in read_status(pair).splitlines()]
+    assert ["broker-a/1", ADDRESSES[A], "no", "response"] in rows

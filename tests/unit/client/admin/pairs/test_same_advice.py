@@ -187,14 +187,15 @@ def test_command_playbook_console_and_page_agree(state: State, monkeypatch) -> N
     connect = connect_to(state.seen)
     monkeypatch.setattr("broker_trio.remoting.client.connect_tcp", connect)  # for tests of ports
     run = Run(connect, ("-n", ";".join(NAMESERVERS), "--timeout", "60"))
-    advice = run("pair", "status", NAME, code=0).stdout.rpartition("\n\n")[2].strip()
+    code = 0 if state is STATES["healthy"] else 1
+    advice = run("pair", "status", NAME, code=code).stdout.rpartition("\n\n")[2].strip()
     line, _, command = advice.partition("\n next: ")
     word, _, text = line.partition(": ")
     assert (word, without_options(command)) == (state.word, state.command)
 
     assert trio.run(read_console, connect) == (text, state.command)
 
-    asked = {"pair_name": NAME, "stdout": run("pair", "status", NAME, "--json").stdout}
+    asked = {"pair_name": NAME, "stdout": run("pair", "status", NAME, "--json", code=code).stdout}
     report = f.status_report({}, {}, {"results": [asked]}, INSTANCES, [])
     (shown,) = (each for each in f.status_lines(report, INSTANCES, {}) if each.startswith(NAME))
     with_host_names = re.sub(r" on 127\.0\.0\.(\d)", r" on mq-\1", line)

@@ -74,7 +74,7 @@ def test_survivor_is_found_in_what_the_command_prints(monkeypatch):
         f"promote {NAME}/2 --accept-loss --fenced {ADDRESSES[A]} {options} --reason fire --yes"
     )
     responses = {
-        f"pair status {NAME} {options}": (0, printed.stdout, ""),
+        f"pair status {NAME} {options}": (printed.exit_code, printed.stdout, printed.stderr),
         promote: (0, '{"verdict": "already"}', ""),
     }
     instances = [{"name": NAME, "address": address} for address in ADDRESSES.values()]
