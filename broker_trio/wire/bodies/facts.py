@@ -86,6 +86,9 @@ class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
     newest_stored_ms: int = 0  # of a broker: no new message gets an earlier store time
     disk_limit_ratio: float = 0.0  # of a broker: on a fuller disk it deletes unread messages
     load: BrokerLoad | None = None
+    pending_restart: tuple[str, ...] | None = None  # settings whose file differs from the process
+    backups_ms: dict[str, int] | None = None  # of a broker: the newest completed backup, by kind
+    unread_topics: list[str] | None = None  # of a broker: created by a send, and read by no group
 
     @property
     def has_store_times_ahead(self) -> bool:

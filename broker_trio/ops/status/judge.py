@@ -1,0 +1,200 @@
+"""Turns an `Observation` into the `ClusterStatus`, without I/O.
+
+A cluster is healthy only if every server that should be there was seen to work, and all that was
+asked for could be observed. What a server's release does not report is unknown, and is shown so.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from broker_trio.model.plurals import counted
+from broker_trio.ops.diagnosis.causes import command
+from broker_trio.ops.status.answer import (
+    BackupStatus,
+    ClusterStatus,
+    Concern,
+    ExpectedServer,
+    PairStatus,
+    ServerStatus,
+)
+from broker_trio.ops.status.observation import Observation
+from broker_trio.ops.status.pairs import judge_broker_name
+from broker_trio.ops.status.servers import list_broker_names, list_servers
+
+LEVELS: Final = ("act", "wait", "note")
+NAMED_MAX: Final = 5  # topics or settings in one sentence
+HARMLESS_SEVERITIES: Final = frozenset({"info", "none"})
+WAIT: Final = "broker-trio status --wait healthy"
+DOCTOR: Final = "broker-trio doctor"
+
+
+def judge_status(
+    seen: Observation,
+    expected: Sequence[ExpectedServer] = (),
+    *,
+    complete: Callable[[str], str] = str,
+) -> ClusterStatus:
+    """Judge a cluster. `complete` adds the options with which a command finds that cluster."""
+    servers = list_servers(seen, expected)
+    pairs: list[PairStatus] = []
+    concerns: list[Concern] = []
+    for name in list_broker_names(seen, expected):
+        replicas = [one for one in servers if one.broker_name == name]
+        pair, concern = judge_broker_name(seen, name, replicas)
+        pairs.append(pair)
+        if not any(one.is_up for one in replicas) and _has_left(seen, name):
+            concern = _advise_on_absent(replicas, complete, is_expected=bool(expected))
+        elif concern is not None:
+            concern = replace(concern, command=complete(concern.command))
+        concerns += [] if concern is None else [concern]
+    is_reached = any(not one.error for one in seen.nameservers)
+    topics = _list_unread_topics(seen)
+    others = [
+        *_judge_servers(servers),
+        *_judge_presence(is_reached=is_reached, has_brokers=bool(pairs)),
+        *_judge_applications(seen, topics),
+    ]
+    concerns += [replace(one, command=complete(one.command)) for one in others]
+    concerns.sort(key=lambda one: LEVELS.index(one.level))
+    return ClusterStatus(
+        is_healthy=all(one.level == "note" for one in concerns),
+        needs_person=any(one.level == "act" for one in concerns),
+        is_reached=is_reached,
+        next_command=_choose_command(concerns, complete),
+        servers=tuple(servers),
+        pairs=tuple(pairs),
+        backups=tuple(_find_backup(seen, pair) for pair in pairs),
+        groups=seen.groups,
+        unread_topics=topics,
+        alerts=seen.alerts,
+        concerns=tuple(concerns),
+    )
+
+
+def _choose_command(concerns: Sequence[Concern], complete: Callable[[str], str]) -> str:
+    urgent = [one for one in concerns if one.level == "act"]
+    if urgent:
+        return next((one.command for one in urgent if one.command), complete(DOCTOR))
+    return complete(WAIT) if any(one.level == "wait" for one in concerns) else ""
+
+
+def locate(server: ServerStatus) -> str:
+    """Return "broker-a/1 on mq-2", or for a nameserver its address too, since it has no name."""
+    name = f"nameserver {server.address}" if server.name == "nameserver" else server.name
+    return name if server.host in name else f"{name} on {server.host}"
+
+
+def _examine_host(server: ServerStatus) -> str:
+    return f"on {server.host or 'its host'}: sudo broker-trio doctor --host"
+
+
+def _has_left(seen: Observation, name: str) -> bool:
+    """Return whether nameservers respond, and none of them has this broker name registered."""
+    is_registered = any(
+        one.broker_name == name and one.broker_id is not None for one in seen.brokers
+    )
+    return not is_registered and any(not one.error for one in seen.nameservers)
+
+
+def _advise_on_absent(
+    replicas: Sequence[ServerStatus], complete: Callable[[str], str], *, is_expected: bool
+) -> Concern:
+    """Advise on a broker name that is down as a whole, which may be on purpose."""
+    name = replicas[0].broker_name
+    advice = _examine_host(replicas[0])
+    if not is_expected:
+        forget = complete(command("cluster", "forget", name))
+        advice += f"; or, if {name} was removed for good: {forget}"
+    text = f"{name} is down: its messages cannot be read, and it takes no sends"
+    return Concern(level="act", kind="pair", subject=name, text=text, command=advice)
+
+
+def _judge_servers(servers: Sequence[ServerStatus]) -> Iterator[Concern]:
+    for one in servers:
+        if one.problem:
+            yield Concern(
+                level="act",
+                kind=one.kind,
+                subject=one.address if one.kind == "nameserver" else one.name,
+                text=f"{locate(one)} {one.problem}",
+                command=DOCTOR if one.is_up else _examine_host(one),
+            )
+    for one in servers:
+        if one.pending_restart:
+            yield Concern(
+                level="act",
+                kind="restart",
+                subject=one.address if one.kind == "nameserver" else one.name,
+                text=f"{locate(one)} needs a restart for {_name_some(one.pending_restart)}",
+                command=f"on {one.host}: sudo systemctl restart {_name_unit(one)}",
+            )
+
+
+def _name_unit(server: ServerStatus) -> str:
+    if server.kind != "broker":
+        return f"broker-trio-{server.kind}"
+    # The playbooks give a broker in no pair the replica id 1.
+    return f"broker-trio-broker@{server.broker_name}-{server.name.partition('/')[2] or 1}"
+
+
+def _judge_presence(*, is_reached: bool, has_brokers: bool) -> Iterator[Concern]:
+    if not is_reached:
+        text = "no nameserver responds, so brokers may be missing here"
+        yield Concern(level="act", kind="nameserver", subject="all", text=text)
+    elif not has_brokers:
+        text = "no broker is registered"
+        yield Concern(level="act", kind="broker", subject="all", text=text, command=DOCTOR)
+
+
+def _judge_applications(seen: Observation, topics: Sequence[str]) -> Iterator[Concern]:
+    for group in seen.groups or ():
+        yield Concern(
+            level="act",
+            kind="group",
+            subject=group.name,
+            text=f"group {group.name} has {counted(group.lag, 'message')} waiting: {group.text}",
+            command=command("group", "why", group.name),
+        )
+    for alert in seen.alerts or ():
+        yield Concern(
+            level="note" if alert.severity in HARMLESS_SEVERITIES else "act",
+            kind="alert",
+            subject=alert.name,
+            text=": ".join(filter(None, (f"alert {alert.name} is firing", alert.summary))),
+        )
+    for subject, why in seen.unobserved.items():
+        text = f"{subject} could not be checked: {why}"
+        yield Concern(level="act", kind="unobserved", subject=subject, text=text)
+    if topics:
+        text = f"created by a send, and read by no group: {_name_some(topics)}"
+        advice = command("topic", "describe", topics[0])
+        yield Concern(level="note", kind="topic", subject=topics[0], text=text, command=advice)
+
+
+def _name_some(names: Sequence[str]) -> str:
+    more = len(names) - NAMED_MAX
+    return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def _list_unread_topics(seen: Observation) -> tuple[str, ...]:
+    """Return the topics that any master reports. A slave does not see who is online."""
+    masters = [one.facts for one in seen.brokers if one.broker_id == 0 and one.facts is not None]
+    return tuple(sorted({topic for facts in masters for topic in facts.unread_topics or ()}))
+
+
+def _find_backup(seen: Observation, pair: PairStatus) -> BackupStatus:
+    """Find the newest backup. Each replica knows only of those that were taken from it."""
+    facts = [one.facts for one in seen.brokers if one.broker_name == pair.name]
+    ages = [
+        (max(one.wall_ms - time_ms, 0) // 1_000, kind)
+        for one in facts
+        if one is not None
+        for kind, time_ms in (one.backups_ms or {}).items()
+    ]
+    if ages:
+        age_s, kind = min(ages)
+        return BackupStatus(broker_name=pair.name, is_known=True, kind=kind, age_s=age_s)
+    is_reported = all(one is not None and one.backups_ms is not None for one in facts)
+    return BackupStatus(broker_name=pair.name, is_known=is_reported and not pair.missing)

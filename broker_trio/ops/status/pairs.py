@@ -1,0 +1,157 @@
+"""Describes each broker name for `status`: its master, its copies, and its failover. No I/O.
+
+What is wrong with a pair, and what to do about it, is the verdict of `pair status`.
+"""
+
+from collections.abc import Sequence
+from shlex import quote
+
+from msgspec.structs import replace
+
+from broker_trio.client.admin.pairs.cuts import list_cut_off
+from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.view import (
+    PairView,
+    above_the_floor,
+    is_a_member,
+    kept_of,
+    label,
+    nameservers_reached,
+    not_fenced,
+)
+from broker_trio.model.pair import MemberStatus, PairState, refusal_of
+from broker_trio.model.route import MASTER_ID
+from broker_trio.ops.status.answer import Concern, FailoverReadiness, PairStatus, ServerStatus
+from broker_trio.ops.status.observation import Observation
+from broker_trio.ops.status.servers import find_pair
+from broker_trio.ops.text import span_text
+
+
+def judge_broker_name(
+    seen: Observation, name: str, replicas: Sequence[ServerStatus]
+) -> tuple[PairStatus, Concern | None]:
+    """Return the state of a broker name with these replicas, and its concern if it has one."""
+    view = find_pair(seen, name)
+    missing = tuple(one.name for one in replicas if not one.is_up)
+    if view is None:
+        found, concern = _judge_unpaired(seen, name, replicas)
+    else:
+        hosts = {one.name: one.host for one in replicas}
+        found, concern = _judge_pair(view._replace(hosts=hosts))
+    host = next((one.host for one in replicas if one.name == found.master), "")
+    return replace(found, missing=missing, master_host=host), concern
+
+
+def _judge_pair(view: PairView) -> tuple[PairStatus, Concern | None]:
+    name = view.broker_name
+    judged = verdict(view)
+    todo = judged.instruction
+    master = view.master
+    failover, obstacle = _judge_failover(view)
+    copies = None if master is None else 1 + _has_slave_in_sync(master)
+    found = PairStatus(
+        name=name,
+        is_pair=True,
+        master=judged.master,
+        takes_sends=_takes_sends(view),
+        epoch=None if master is None else kept_of(master).established.epoch.counter,
+        copies=copies,
+        copies_wanted=2,
+        failover=failover,
+        failover_obstacle=obstacle,
+        problem=judged.problem,
+        verdict=todo.kind,
+        text=todo.text,
+    )
+    if judged.is_healthy:
+        return found, None
+    # The command of a "wait" that names a replica only hastens what the pair does by itself.
+    if todo.kind == "wait" and (todo.replica or not todo.command):
+        return found, Concern(level="wait", kind="pair", subject=name, text=f"{name}: {todo.text}")
+    text = f"{name}: {todo.text}"
+    return found, Concern(level="act", kind="pair", subject=name, text=text, command=todo.command)
+
+
+def _has_slave_in_sync(master: MemberStatus) -> bool:
+    kept = kept_of(master)
+    member = kept.established.other(kept.store_id)
+    return bool(member) and master.follower == member and any(one.in_sync for one in master.slaves)
+
+
+def _takes_sends(view: PairView) -> bool:
+    master = view.master
+    if master is None or master.state != PairState.MASTER or master.refusal:
+        return False
+    is_routed = any(not (one.lacks_master or one.is_drained) for one in view.nameservers.values())
+    has_copies = kept_of(master).established.min == 1 or _has_slave_in_sync(master)
+    return is_routed and has_copies
+
+
+def _judge_failover(view: PairView) -> tuple[FailoverReadiness, str]:
+    """Say whether the slave would replace the master if that died now, and why not."""
+    master = view.master
+    if master is None:
+        return "unknown", "no master responds"
+    if not _has_slave_in_sync(master):
+        return "no", "no slave is in sync"
+    slaves = (one for one in view.replicas.values() if kept_of(one).store_id == master.follower)
+    slave = next(slaves, None)
+    if slave is None:
+        return "unknown", "the slave does not respond"
+    checks = [
+        not_fenced(slave),
+        is_a_member(slave),
+        above_the_floor(view, slave),
+        nameservers_reached(view),
+    ]
+    if refusal := refusal_of(checks):
+        return "no", refusal
+    if cut_off := list_cut_off(view):
+        return "no", f"most nameservers miss {' and '.join(cut_off)}"
+    if slave.failover is None or master.failover is None:
+        return "manual", 'takeover is not "auto"'
+    if not view.is_automatic:
+        return "manual", "the replicas have not exchanged their settings yet"
+    if slave.failover.paused_ms:
+        return "manual", f"paused for {span_text(slave.failover.paused_ms / 1_000)}"
+    if slave.failover.barred_ms:
+        return "manual", f"{label(slave)} waits out the cooldown after the last failover"
+    return "automatic", ""
+
+
+def _judge_unpaired(
+    seen: Observation, name: str, replicas: Sequence[ServerStatus]
+) -> tuple[PairStatus, Concern | None]:
+    """Judge a single broker, or an Apache master with its slaves, whose copies are unknown."""
+    masters = [one for one in replicas if one.role == "master"]
+    routed = [one for one in seen.brokers if one.broker_name == name and one.broker_id == MASTER_ID]
+    refusals = {one.address: one.refusal for one in seen.brokers}
+    problem = ""
+    command = "broker-trio doctor"
+    if not masters:
+        problem = "no master responds"
+        command = ""
+    elif len(routed) > 1:
+        problem = "the nameservers show different masters"
+    elif refusal := refusals.get(masters[0].address):
+        problem = f"it refuses sends: {refusal}"
+    elif name in seen.drained:
+        problem = "it is drained, so producers are sent elsewhere"
+        command = f"broker-trio cluster undrain {quote(name)}"
+    is_single = len(replicas) == 1
+    found = PairStatus(
+        name=name,
+        is_pair=False,
+        master=masters[0].name if len(masters) == 1 else "",
+        takes_sends=not problem,
+        copies=1 if masters and is_single else None,
+        copies_wanted=min(len(replicas), 2),
+        failover="no" if is_single else "unknown",
+        failover_obstacle="it has no slave" if is_single else "it is no pair of broker_trio",
+        problem=problem,
+        text=problem,
+    )
+    if not problem:
+        return found, None
+    text = f"{name}: {problem}"
+    return found, Concern(level="act", kind="pair", subject=name, text=text, command=command)
