@@ -66,5 +66,12 @@
       when: failback_plan.obstacles | length > 0
       run_once: true
 
-- name: Show the masters
-  ansible.builtin.import_playbook: owners.yml
+- name: Show the master of each pair
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  tasks:
+    - name: Show the masters
+      ansible.builtin.import_tasks: tasks/show_masters.yml

@@ -18,7 +18,7 @@
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
         members: "{{ hostvars | broker_trio.cluster.servers_of(groups, ansible_play_hosts | difference(moved_nameservers), 'nameservers') }}"
-        advice: the playbook scale_out finishes an interrupted addition of nameservers, the playbook health shows which server is unhealthy
+        advice: the playbook scale_out finishes an interrupted addition of nameservers, the playbook status shows which server is unhealthy
       run_once: true
       tags: [nameserver_verify]
 

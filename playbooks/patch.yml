@@ -5,7 +5,15 @@
   vars: {preflight_needs_all: a reboot would stop a second host}
 
 - name: Check that the cluster is healthy before any change
-  ansible.builtin.import_playbook: health.yml
+  hosts: nameservers:brokers
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  tags: [health]
+  tasks:
+    - name: Check the servers
+      ansible.builtin.import_tasks: tasks/require_health.yml
 
 - name: Find the hosts to patch
   hosts: "{{ groups | broker_trio.cluster.play_pattern(groups | broker_trio.cluster.cluster_groups) }}"
@@ -90,4 +98,11 @@
       ansible.builtin.import_tasks: tasks/patch_host.yml
 
 - name: Show the master of each pair
-  ansible.builtin.import_playbook: owners.yml
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  tasks:
+    - name: Show the masters
+      ansible.builtin.import_tasks: tasks/show_masters.yml

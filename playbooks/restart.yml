@@ -85,5 +85,12 @@
       when: restart_unit.stat.exists
 
 - name: Show the master of each pair
-  ansible.builtin.import_playbook: owners.yml
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
   tags: [restart_brokers]
+  tasks:
+    - name: Show the masters
+      ansible.builtin.import_tasks: tasks/show_masters.yml

@@ -60,5 +60,12 @@
   ansible.builtin.import_playbook: site.yml
 
 - name: Show the master of each pair
-  ansible.builtin.import_playbook: owners.yml
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
   tags: [broker_service]
+  tasks:
+    - name: Show the masters
+      ansible.builtin.import_tasks: tasks/show_masters.yml

@@ -1,8 +1,16 @@
 ---
 # Installs the bundle's release: on nameservers, slaves, then masters, which switch over first; one at a time.
-# The previous release stays installed for rollback.yml. health.yml refuses hosts whose release is too old, and preflight.yml such a bundle.
+# The previous release stays installed for rollback.yml. The first play refuses hosts whose release is too old, and preflight.yml such a bundle.
 - name: Check that the cluster is healthy before any change
-  ansible.builtin.import_playbook: health.yml
+  hosts: nameservers:brokers
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  tags: [health]
+  tasks:
+    - name: Check the servers
+      ansible.builtin.import_tasks: tasks/require_health.yml
 
 - name: List the groups that would hold the commit log
   hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
@@ -35,5 +43,12 @@
     brings_release: true # otherwise every host keeps its release
 
 - name: Show the master of each pair
-  ansible.builtin.import_playbook: owners.yml
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
   tags: [broker_service]
+  tasks:
+    - name: Show the masters
+      ansible.builtin.import_tasks: tasks/show_masters.yml

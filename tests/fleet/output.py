@@ -6,7 +6,7 @@ from typing import Final
 from tests.fleet.plays import Fleet, figure
 
 LINES_MAX: Final = 60  # for a cluster of a few hosts
-STATUS_LINES_MAX: Final = 35
+STATUS_LINES_MAX: Final = 50
 ADVICE: Final = re.compile(r"next: ansible-playbook -i INVENTORY broker_trio\.cluster\.(.*)")
 PROGRESS: Final = re.compile(r" +\[[\w.-]+\] ")  # Long work prints these as time passes.
 
@@ -32,7 +32,8 @@ def assert_no_warning(output: str) -> None:
 
 def advised_playbook(fleet: Fleet) -> str:
     """The one playbook that `status` names, with its options; "" if it names none."""
-    play = fleet.play("status")
+    play = fleet.play("status", good=False)
+    assert play.code == (2 if play.recap["told"]["status"]["needs_person"] else 0), play.output
     assert_brief("status", play.output, STATUS_LINES_MAX)
     (advised,) = ADVICE.findall(play.output) or [""]
     assert advised.partition(" ")[0] == play.recap["told"]["loss"]["playbook"], play.output

@@ -45,9 +45,9 @@ def test_it_stops_at_the_first_host_that_is_not_well(small: Small) -> None:
     small.wait_until_healthy()
 
 
-def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
+def test_upgrade_advice_starts_a_stopped_nameserver(small: Small) -> None:
     small.lab.execute("ns1", "systemctl", "stop", "broker-trio-nameserver")
-    sick = small.play("health", good=False)
+    sick = small.play("upgrade", good=False)
     reported = "cluster.site, or systemctl start broker-trio-nameserver.service on ns1"
     assert (sick.code, reported in sick.failures, "broker-trio up" in sick.failures) == (
         2,
@@ -56,37 +56,38 @@ def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
     )
     small.play("site")
     small.wait_until_healthy()
-    assert small.play("health").changed_tasks == set()
+    assert small.play("status").changed_tasks == set()
 
 
 def test_status_advice_starts_a_stopped_slave(small: Small) -> None:
     slave = small.slave()
     number = small.members.index(slave) + 1
     small.lab.execute(slave, "systemctl", "stop", f"broker-trio-broker@broker-a-{number}")
-    output = small.play("status").output
-    assert f"health check: failed\n         broker-a/{number} on {slave}: " in output
-    (command,) = re.findall(rf"next: (systemctl .*) on {slave}\n", output)
+    sick = small.play("status", good=False)
+    assert sick.code == 2
+    assert f"problem: broker-a/{number} on {slave} does not respond" in sick.output
+    (command,) = re.findall(rf"next: (systemctl .*) on {slave}\n", sick.output)
     small.lab.execute(slave, *command.split())
     small.wait_until_healthy()
     healthy = small.play("status")
-    assert f"on {small.master()} is the master" in healthy.output
+    assert healthy.recap["told"]["status"]["pairs"][0]["master_host"] == small.master()
     assert healthy.recap["told"]["health"]["passed"], healthy.output
 
 
 def test_a_host_without_power_is_named(small: Small) -> None:
-    """status goes on without it, and health ends with 2, as for everything that is not well."""
+    """status goes on without it and ends with 2, and an upgrade does not begin."""
     gone = small.slave()
     small.lab.power_off(gone)
     try:
-        reported = small.play("status")
-        sick = small.play("health", good=False)
+        reported = small.play("status", good=False)
+        sick = small.play("upgrade", good=False)
     finally:
         small.lab.power_on(gone)
-    assert f" silent: {gone}\n" in reported.output
+    assert f"problem: {gone}: cannot be asked: " in reported.output
     assert f"UNREACHABLE [{gone}]: " in reported.output
     assert reported.recap["told"]["loss"]["playbook"] == ""
     assert not reported.recap["told"]["health"]["passed"]
-    assert sick.code == 2
+    assert (reported.code, sick.code) == (2, 2)
     assert f"{gone}: cannot be asked: " in sick.failures
     small.wait_until_healthy()
 

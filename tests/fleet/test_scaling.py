@@ -121,7 +121,10 @@ def test_decommission_stops_an_empty_pair_and_keeps_its_files(small: Small) -> N
 def test_playbooks_pass_over_the_hosts_of_a_decommissioned_pair(small: Small) -> None:
     words = ("broker-trio", "cluster", "list", "-n", small.nameservers)
     assert small.lab.execute("broker-a0", *words, check=False).returncode != 0
-    assert "on broker-b0 is the master" in small.play("owners", "--limit", "brokers").output
+    shown = small.play("status", "--limit", "brokers", good=False)
+    masters = {pair["name"]: pair["master_host"] for pair in shown.recap["told"]["status"]["pairs"]}
+    assert masters == {"broker-a": "", "broker-b": "broker-b0"}
+    assert "If its pair was decommissioned" in shown.output
 
 
 def test_decommissioned_hosts_can_leave_the_inventory(small: Small) -> None:

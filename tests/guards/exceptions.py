@@ -16,8 +16,7 @@ LOSES_NOTHING = {
         client consumers, client info, client list, client producers, account gaps, account list,
         account show, account test, pair status, backup list, backup plan, migrate check,
         migrate config, ledger check, ledger read, drill list, drill observe, drill plan,
-        drill report, lab list, lab needs, health.yml, owners.yml, preflight.yml, status.yml,
-        support_bundle.yml""",
+        drill report, lab list, lab needs, preflight.yml, status.yml, support_bundle.yml""",
     ),
     **_each(
         "it only adds messages, or lets them be delivered",

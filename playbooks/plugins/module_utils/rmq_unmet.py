@@ -1,6 +1,6 @@
 """Codes for the reasons why the module rmq_state finds a server not ready, or not safe to stop.
 
-The module returns them in `causes`, so that the health check need not compare texts for people.
+The module returns them in `causes`, so that callers need not compare texts for people.
 """
 
 NOT_INSTALLED = "not_installed"  # the host has no broker-trio

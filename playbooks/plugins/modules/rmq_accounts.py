@@ -53,7 +53,7 @@ def lines_of(data):
     if data["others"]:
         lines.append("not in the inventory, and kept: " + ", ".join(data["others"]))
     if data["behind"]:
-        advice = "see ansible-playbook -i INVENTORY broker_trio.cluster.health"
+        advice = "see ansible-playbook -i INVENTORY broker_trio.cluster.status"
         lines.append("not in effect yet at %s: %s" % (", ".join(data["behind"]), advice))
     return lines or ["accounts match the inventory"]
 

@@ -2,8 +2,7 @@
 """Waits until a broker or nameserver serves, or until it is safe to stop it.
 
 Rolling restarts call it around each server: with `removable` before they stop it, and with
-`serving` before they go on to the next. The playbooks health and status use it to find servers that
-do not serve.
+`serving` before they go on to the next.
 
 Each poll makes an `Inspection` of each server, from the output of the installed `broker-trio`:
 `pair status` for a replica of a pair, and `cluster nameservers` for a nameserver. Only with

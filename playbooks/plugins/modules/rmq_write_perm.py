@@ -132,7 +132,7 @@ def main():
     if silent:
         text = (
             "%s is not shown by %s: a drain must apply at every nameserver; "
-            "run ansible-playbook -i INVENTORY broker_trio.cluster.health"
+            "run ansible-playbook -i INVENTORY broker_trio.cluster.status"
         )
         cli.fail(text % (name, ", ".join(silent)), before=before)
     wrong = sorted(address for address, perm in before.items() if perm != want)

@@ -128,7 +128,7 @@ def test_only_a_real_reboot_is_reported(start: Any, is_dry: bool, expected: list
 
 
 def test_host_that_is_left_out_is_named_once_with_the_cause(start: Any) -> None:
-    run = start(PLAYBOOKS / "health.yml")
+    run = start(PLAYBOOKS / "status.yml")
     run.begins("Ask")
     run.task.ignore_unreachable = True
     result = run.result(unreachable=True, msg="No route\nto host")

@@ -17,9 +17,9 @@ from broker_trio.model.pair import (
     Vitals,
 )
 from tests.unit.client.admin.pairs.views import printed, record
-from tests.unit.playbooks.playbooks import filters, plugin
+from tests.unit.playbooks.playbooks import inventory_module, plugin
 
-f = filters()
+loss_advice = inventory_module("losses").loss_advice
 NAMESERVERS = ("ns1", "ns2", "ns3")
 REPLICAS = ("a0", "a1", "b0", "b1")
 BUCKET = {"url": "s3://backups"}
@@ -113,14 +113,14 @@ class Site:
         hostvars = {host: self.host(host) for host in (*NAMESERVERS, *brokers)}
         cannot_ask = ("down", "no_ssh", "hidden", "bare", "unread")
         if all(self.states.get(host) in cannot_ask for host in hostvars):
-            return dict(f.loss_advice(hostvars, self.groups))
+            return dict(loss_advice(hostvars, self.groups))
         registered = [h for h in brokers if self.responds(h) or self.states.get(h) == "hidden"]
         report = {
             "nameservers": [self.row(host, "nameserver") for host in NAMESERVERS],
             "brokers": [self.row(host, "address") for host in registered],
         }
         pairs = [self.pair(host[0]) for host in brokers if host[1] == "1"]
-        return dict(f.loss_advice(hostvars, self.groups, report, pairs))
+        return dict(loss_advice(hostvars, self.groups, report, pairs))
 
     def command(self) -> str:
         """The advised playbook with its options, which must be the only one."""

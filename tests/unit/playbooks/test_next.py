@@ -24,8 +24,12 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         'small.play("site")',
     ),
     "next: {playbook_command('site')}, or ": (
-        "fleet/test_restart.py", "test_health_advice_starts_a_stopped_nameserver",
+        "fleet/test_restart.py", "test_upgrade_advice_starts_a_stopped_nameserver",
         'small.play("site")',
+    ),
+    "next: {playbook_command('status')}": (
+        "fleet/test_restart.py", "test_status_advice_starts_a_stopped_slave",
+        'small.play("status", good=False)',
     ),
     "next: {starts}": (
         "fleet/test_restart.py", "test_status_advice_starts_a_stopped_slave",

@@ -61,8 +61,8 @@ def evaluate_check(file: str, reads: dict[str, dict[str, Any]], **given: Any) ->
     ],
 )
 def test_one_host_that_runs_an_old_release_stops_the_run(read: Any, is_refused: bool) -> None:
-    reads = {"ns1": {"health_host": running(OLDEST)}, "a1": {"health_host": read}}
-    refusal = evaluate_check("health.yml", reads)
+    reads = {"ns1": {"host_read": running(OLDEST)}, "a1": {"host_read": read}}
+    refusal = evaluate_check("tasks/read_servers.yml", reads)
     assert refusal.startswith(f"a1: runs release {TOO_OLD}\n") is is_refused
     assert (ADVICE in refusal) is is_refused
 
@@ -108,8 +108,9 @@ def test_every_playbook_that_takes_the_lock_checks_the_releases() -> None:
     assert [name for name in changing if CHECK not in imported[name]] == []
 
 
-def test_upgrade_begins_with_the_playbook_that_checks_the_hosts() -> None:
-    assert load(PLAYBOOKS / "upgrade.yml")[0]["ansible.builtin.import_playbook"] == "health.yml"
+def test_upgrade_begins_with_the_play_that_checks_the_hosts() -> None:
+    (first,) = load(PLAYBOOKS / "upgrade.yml")[0]["tasks"]
+    assert CHECK in find_imported(PLAYBOOKS / first["ansible.builtin.import_tasks"])
 
 
 # -- real runs, whose hosts are directories of this machine ---------------------------------------

@@ -518,7 +518,7 @@ def test_bundle_has_the_events_of_a_stopped_server_and_follows_no_link(tmp_path,
     assert list(bundle.texts.values()) == ["crashed"]
 
 
-READING = {"preflight", "status", "health", "support_bundle"}
+READING = {"preflight", "status", "support_bundle"}
 
 
 class Exited(Exception):
@@ -628,7 +628,7 @@ def test_empty_inventory_fails(tmp_path: Path) -> None:
     """A lab that is not up, a wrong file: Ansible would skip everything and end with 0."""
     empty = tmp_path / "hosts.yml"
     empty.write_text("all: {children: {nameservers: {}, brokers: {}}}\n")
-    words = ["-i", str(empty), f"{PLAYBOOKS}/health.yml"]
+    words = ["-i", str(empty), f"{PLAYBOOKS}/status.yml"]
     done = subprocess.run(
         [Path(sys.executable).with_name("ansible-playbook"), *words],
         capture_output=True, text=True, check=False, timeout=120,
@@ -664,7 +664,7 @@ def test_modules_here_are_loaded_by_their_own_names() -> None:
 
 @pytest.mark.parametrize(
     "playbook",
-    ["scale_out", "decommission", "backup", "restore", "destroy", "restart", "status", "health"],
+    ["scale_out", "decommission", "backup", "restore", "destroy", "restart", "status"],
 )
 def test_every_play_has_a_tag(playbook: str) -> None:
     """Parts can then be run alone; the checks always run."""
@@ -677,7 +677,7 @@ def test_every_play_has_a_tag(playbook: str) -> None:
 
 # -- pages ---------------------------------------------------------------------------------------
 
-PARTS = {"nameservers", "brokers", "hosts", "owners"}  # of other playbooks
+PARTS = {"nameservers", "brokers", "hosts"}  # of other playbooks
 
 
 @pytest.mark.parametrize("playbook", sorted({path.stem for path in PLAYBOOK_FILES} - PARTS))

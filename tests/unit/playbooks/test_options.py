@@ -92,7 +92,7 @@ CASES = [
     Case("drill_textfile", "/texts", WATCH, "Check for a node exporter", "path", "/texts"),
     Case("failback_timeout", "2m", "failback.yml", "Wait until returned", "retries", 121),
     Case("failover_timeout", "1m", "failover.yml", "Fence the old master", "timeout", 60),
-    Case("health_timeout", "1m", "health.yml", "Check the servers", "check_timeout", 60),
+    Case("health_timeout", "1m", "tasks/require_health.yml", "Query", "health_seconds", 60),
     Case("human", "true", "drills/drill.yml", "Take the lock", "when", False),
     Case("monitoring_replace_files", "true", "monitoring.yml",
          "Protect an existing configuration of Prometheus", "replace", True),

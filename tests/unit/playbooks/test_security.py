@@ -276,7 +276,7 @@ def test_run_names_servers_where_a_deleted_account_still_works() -> None:
     lines = plugin("modules/rmq_accounts.py").lines_of(data)
     assert lines == [
         "shop deleted",
-        "not in effect yet at a:1: see ansible-playbook -i INVENTORY broker_trio.cluster.health",
+        "not in effect yet at a:1: see ansible-playbook -i INVENTORY broker_trio.cluster.status",
     ]
 
 

@@ -1,165 +1,172 @@
-"""What everybody reported: as rows for programs, as a table and lines for people."""
+"""status.yml and the check before planned work add what ssh knows to the package's answer."""
 
 import json
+import re
 from typing import Any
 
+import msgspec
 import pytest
 
-from broker_trio.model.pair import PairState
+from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.model.pair import DiskStatus, PairState
+from broker_trio.ops.status.answer import ClusterStatus, Concern
 from tests.unit.client.admin.pairs.views import (
+    ADDRESSES,
     ALONE,
-    A,
-    B,
-    asked,
+    BOTH,
     emptied,
     followed_master,
-    record,
+    printed,
     replica,
     view,
 )
+from tests.unit.playbooks.asked_cluster import ask, inventory
+from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
 
 f = filters()
-INSTANCES = [
-    {"replica": "broker-a/1", "host": "a0", "address": "10.0.0.2:10911"},
-    {"replica": "broker-a/2", "host": "a1", "address": "10.0.0.3:10911"},
-    {"replica": "broker-b/1", "host": "b0", "address": "10.0.0.5:10911"},
-]
+SLAVE = replica(2, PairState.SLAVE)
+HEALTHY = view(followed_master(), SLAVE)
+WITHOUT_SLAVE = view(replica(1, PairState.MASTER, ALONE), held=ALONE)
+FULL = DiskStatus(headroom=-1, send_headroom=-1)
+NO_SSH = {"unreachable": True, "msg": "no\n route"}
+STOPPED = {"facts": {"units": {}, "configured": {"broker-a-2": []}, "stores_begun": ["/store"]}}
+START = "systemctl start broker-trio-broker@broker-a-2.service on mq-2"
 
 
-def command_result(**reported: Any) -> dict[str, str]:
-    """A command's response."""
-    return {"stdout": json.dumps(reported), "stderr": ""}
+def report(asked: dict[str, Any], **reads: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+    found = f.status_report(*inventory(**reads), asked)
+    return re.sub(" +", " ", "\n".join(found["lines"])), found["told"]
 
 
-def silent(text: str) -> dict[str, str]:
-    return {"stdout": "", "stderr": text}
+def obstacles(asked: dict[str, Any], **reads: dict[str, Any]) -> list[str]:
+    return list(f.work_obstacles(*inventory(**reads), asked))
 
 
-SWAPPED = record(5, B, A)
-HEALTHY = view(replica(1, PairState.SLAVE, SWAPPED), followed_master(2, SWAPPED), held=SWAPPED)
-
-
-def line(response: dict[str, str]) -> str:
-    """The one line of a pair."""
-    (found,) = f.pair_lines(f.pair_statuses([response], INSTANCES))
-    return str(found)
-
-
-def test_pair_line_shows_the_master_and_its_host() -> None:
-    assert line(asked(HEALTHY)) == (
-        "broker-a: ok: broker-a/2 on a1 is the master, and its slave is in sync"
+def with_lagging_group() -> dict[str, Any]:
+    """The result on a host that has the command `status`."""
+    concern = Concern(level="act", kind="group", subject="g", text="group g lags")
+    status = ClusterStatus(
+        is_healthy=False,
+        needs_person=True,
+        is_reached=True,
+        next_command="broker-trio group why g",
+        concerns=(concern,),
     )
-    assert line(asked(view(replica(1, PairState.PAUSED, ALONE), held=ALONE))) == (
-        "broker-a: broker-a/1 on a0 is the master; repair: broker-a/1 on a0 runs degraded, and no "
-        "slave is attached: broker-a/2 on a1 does not respond (run there: sudo broker-trio doctor "
-        "--host)"
-    )
-    assert line(asked(view(replica(1, PairState.FENCED), replica(2, PairState.SLAVE)))) == (
-        "broker-a: no master is known; promote: broker-a/2 on a1 holds everything acknowledged; "
-        "next: broker-trio promote broker-a/2"
-    )
-    mute = {"pair_name": "broker-a", **silent("nobody\n answers")}
-    assert line(mute) == "broker-a: no master is known; nobody answers"
-    assert "cannot be read" in line({"pair_name": "broker-a", "stdout": "Traceback"})
-    slave = {"h:1": {"broker_name": "broker-a", "classic": {"master": "h:2"}}}
-    apache = {"pair_name": "broker-a", **command_result(broker_name="broker-a", classic=slave)}
-    assert "it replicates an Apache RocketMQ master" in line(apache)
-    assert f.pair_lines([]) == ["no pair: all brokers are single"]
+    return {"printed": ask(HEALTHY)["printed"] | {"status": msgspec.json.encode(status).decode()}}
 
 
-@pytest.mark.parametrize("state", [PairState.MASTER, PairState.PAUSED])
-def test_in_a_partition_the_lease_holder_is_shown_as_master(state: PairState) -> None:
-    first = view(replica(1, state, ALONE), replica(2, PairState.NO_LEASE, record(2, B, A)))
-    assert "broker-a/1 on a0 is the master" in line(asked(first))
-    second = view(replica(1, PairState.NO_LEASE), replica(2, state, SWAPPED))
-    assert "broker-a/2 on a1 is the master" in line(asked(second))
-    last = view(replica(1, PairState.SLAVE, SWAPPED), replica(2, PairState.NO_LEASE, SWAPPED))
-    assert "broker-a: broker-a/2 on a1 is the master; wait" in line(asked(last))
+def test_a_cluster_of_the_previous_release_is_judged_on_the_controller() -> None:
+    text, told = report(ask(HEALTHY))
+    assert "broker-a/2 mq-2 127.0.0.2:10911 slave in sync 0.13.0" in text
+    assert "nameserver ns-3 127.0.1.3:9876 up" in text
+    assert text.endswith("pending restarts are unknown: `status` did not run on the host\nhealthy")
+    assert (told["status"]["needs_person"], told["health"]["passed"]) == (False, True)
+    assert json.loads(json.dumps(told)) == told
 
 
-NAMESERVERS = command_result(
-    nameservers=[
-        {"nameserver": "10.0.0.1:9876", "brokers": 2, "topics": 11, "missing": []},
-        {"nameserver": "10.0.0.4:9876", "brokers": 0, "topics": 9, "missing": ["no topic x"]},
-        {"nameserver": "10.0.0.5:9876", "error": "connection refused"},
-    ]
+def test_the_answer_of_the_hosts_command_is_shown_as_it_is() -> None:
+    text, told = report(with_lagging_group())
+    assert text.endswith("needs attention: 1 problem\nnext: broker-trio group why g")
+    assert told["status"]["needs_person"]
+    assert told["health"] == {"passed": False, "problems": ["group g lags"]}
+
+
+@pytest.mark.parametrize("read", [NO_SSH, {"msg": "no route"}], ids=["no ssh", "no sudo"])
+def test_a_host_that_cannot_be_read_needs_a_person_and_stops_work(read: dict[str, Any]) -> None:
+    text, told = report(ask(HEALTHY), mq_2=read)
+    assert "problem: mq-2: cannot be asked: no route" in text
+    assert told["status"]["needs_person"]
+    assert obstacles(ask(HEALTHY), mq_2=read)[0] == "mq-2: cannot be asked: no route"
+
+
+def test_no_server_is_called_down_or_well_if_no_host_can_ask() -> None:
+    text, told = report({"skipped": True})
+    assert "problem: no host can query the cluster" in text
+    assert (told["status"]["servers"], told["status"]["needs_person"]) == ([], True)
+    assert obstacles({"skipped": True})[0].startswith("no host can query the cluster")
+
+
+def test_a_stopped_server_is_named_with_its_unit() -> None:
+    text, _ = report(ask(WITHOUT_SLAVE), mq_2=STOPPED)
+    assert "broker-a/2 mq-2 127.0.0.2:10911 down" in text
+    assert text.endswith(f"\nnext: {START}")
+    assert obstacles(ask(WITHOUT_SLAVE), mq_2=STOPPED)[-1].endswith(f"cluster.site, or {START}")
+    assert "systemctl start" not in report(ask(WITHOUT_SLAVE))[0], "its unit runs"
+
+
+def test_a_decommissioned_broker_is_not_to_be_started() -> None:
+    removed = {"facts": STOPPED["facts"] | {"configured": {}}}
+    text, _ = report(ask(WITHOUT_SLAVE), mq_2=removed)
+    assert "broker-a/2 on mq-2 has no settings" in text
+    assert "systemctl start" not in text
+
+
+def test_after_a_loss_its_playbook_is_the_only_next_step() -> None:
+    text, told = report(ask(view(emptied(1), emptied(2))))
+    (step,) = re.findall("(?m)^next: .*", text)
+    assert ("cluster.restore" in step, told["loss"]["playbook"]) == (True, "restore")
+
+
+@pytest.mark.parametrize(
+    "seen",
+    [
+        HEALTHY,
+        view(followed_master(), SLAVE, is_drained=True),
+        view(followed_master(), replica(2, PairState.FENCED)),
+        view(followed_master(1, msgspec.structs.replace(BOTH, min=1)), SLAVE),
+    ],
+    ids=["healthy", "drained", "slave fenced", "mode not in effect"],
 )
-BROKERS = command_result(
-    brokers=[
-        {
-            "broker": "broker-a", "id": 0, "role": "master", "address": "10.0.0.3:10911",
-            "version": "0.13.0", "in_per_s": 12.34, "out_per_s": 0.0, "stored": 11579,
-            "disk_used_ratio": 0.9521, "refuses": "the disk is full: /srv/a",
-        },
-        {
-            "broker": "broker-a", "id": 1, "role": "slave", "address": "10.0.0.2:10911",
-            "version": "no answer", "error": "timed out",
-        },
-        {"broker": "strange", "id": 0, "role": "master", "address": "10.0.0.9:1", "version": "V5",
-         "drained": True},
-    ]
-)  # fmt: skip
+def test_work_is_not_stopped_by_what_does_not_endanger_it(seen: PairView) -> None:
+    assert obstacles(ask(seen)) == []
+    assert obstacles(with_lagging_group()) == []
 
 
-def test_people_get_tables_and_lines() -> None:
-    """Each in its column, with its host of the inventory; who did not respond says why."""
-    pairs = {"results": [asked(HEALTHY)]}
-    reported = f.status_report(NAMESERVERS, BROKERS, pairs, INSTANCES, ["a0"])
-    hosts = {"10.0.0.1:9876": "ns1", "10.0.0.4:9876": "ns2", "10.0.0.5:9876": "ns3"}
-    assert f.status_lines(reported, INSTANCES, hosts) == [
-        "host  nameserver     brokers  topics",
-        "ns1   10.0.0.1:9876        2      11  healthy",
-        "ns2   10.0.0.4:9876        0       9  lacks: no topic x",
-        "ns3   10.0.0.5:9876                   connection refused",
-        "",
-        "host  replica     address         role    version  in/s  out/s  stored  disk",
-        "a1    broker-a/2  10.0.0.3:10911  master  0.13.0   12.3    0.0   11579  95 %  "
-        "refuses sends: the disk is full: /srv/a",
-        "a0    broker-a/1  10.0.0.2:10911  slave                                       timed out",
-        "      strange     10.0.0.9:1      master  V5"
-        + 34 * " "
-        + "drained: accepts no new messages",
-        "b0    broker-b/1  10.0.0.5:10911" + 46 * " " + "not registered at any nameserver",
-        "",
-        "broker-a: ok: broker-a/2 on a1 is the master, and its slave is in sync",
-        "silent: a0",
-    ]
+@pytest.mark.parametrize(
+    ("seen", "reason"),
+    [
+        (WITHOUT_SLAVE, "runs degraded"),
+        (view(replica(1, PairState.MASTER, ALONE, follower="b"), SLAVE, held=ALONE), "until"),
+        (view(replica(2, PairState.DETACHED)), "broker-a/2 on mq-2 holds everything"),
+        (view(followed_master(), SLAVE, nameserver_count=2), "on ns-3 does not respond"),
+        (view(followed_master(refusal="its disk hangs"), SLAVE), "its disk hangs"),
+        (view(followed_master(refusal="full", disk=FULL), SLAVE), "no room for sends"),
+        (view(), "broker-a is down"),
+    ],
+)
+def test_work_is_stopped_by_what_endangers_it(seen: PairView, reason: str) -> None:
+    assert reason in "\n".join(obstacles(ask(seen)))
 
 
-def test_json_status_is_complete_and_silence_is_an_error() -> None:
-    reported = f.status_report(NAMESERVERS, BROKERS, {"results": []}, INSTANCES, [])
-    assert reported["brokers"] == json.loads(BROKERS["stdout"])["brokers"]
-    assert json.loads(json.dumps(reported)) == reported
-    nobody = f.status_report(silent("no nameserver\nanswers"), {}, {}, INSTANCES, [])
-    assert nobody["nameservers"] == [{"error": "no nameserver answers"}]
-    assert nobody["brokers"] == [{"error": "no answer"}]
-    lines = f.status_lines(nobody, INSTANCES, {})
-    assert any(each.endswith("no nameserver answers") for each in lines)
-    assert lines[-1] == "silent: nobody"
+def test_a_listing_that_failed_stops_work() -> None:
+    asked = {"printed": ask(HEALTHY)["printed"] | {"brokers": "", "errors": ["no right"]}}
+    assert obstacles(asked)[0] == "the servers could not be listed: no right"
 
 
 def test_playbooks_that_switch_masters_end_by_showing_them() -> None:
-    for verb in ("restart", "upgrade", "rollback"):
-        last = tree(PLAYBOOKS / f"{verb}.yml")[-1]
-        assert last["ansible.builtin.import_playbook"] == "owners.yml"
+    for verb in ("restart", "upgrade", "rollback", "patch", "failback"):
+        (last,) = tree(PLAYBOOKS / f"{verb}.yml")[-1]["tasks"]
+        assert last["ansible.builtin.import_tasks"] == "tasks/show_masters.yml"
+    assert f.master_lines(*inventory(), ask(WITHOUT_SLAVE)) == [
+        "broker-a: broker-a/1 on mq-1 is the master; the pair is degraded"
+    ]
 
 
-def test_stopped_nameservers_are_not_taken_for_lost_ones() -> None:
-    text = line(asked(view(replica(2, PairState.DETACHED), nameserver_count=1)))
-    assert "reconnect 127.0.1.2:9876, 127.0.1.3:9876; only if their hosts are lost for good" in text
-    assert "next: " not in text
+def test_the_module_keeps_the_output_of_commands_that_find_a_fault() -> None:
+    class WithInput(Played):
+        def run_command(self, command: list[str], data: str = "") -> tuple[int, str, str]:
+            return super().run_command(command)
 
-
-def test_pair_that_needs_its_backup_is_not_offered_a_promotion() -> None:
-    text = line(asked(view(emptied(1), emptied(2))))
-    assert ("restore a backup" in text, "next: " in text) == (True, False)
-
-
-@pytest.mark.parametrize(("role", "last_cell"), [("master", "0"), ("slave", "slave")])
-def test_slave_is_not_shown_as_having_stored_nothing(role: str, last_cell: str) -> None:
-    row = {"broker": "strange", "address": "10.0.0.9:1", "role": role, "stored": 0}
-    brokers = {"stdout": json.dumps({"brokers": [row]})}
-    reported = f.status_report(NAMESERVERS, brokers, {"results": []}, [], [])
-    (line,) = [line for line in f.status_lines(reported, [], {}) if "10.0.0.9:1" in line]
-    assert line.split()[-1] == last_cell
+    responses = {
+        "cluster nameservers": (1, '{"nameservers": []}', "error: one is down"),
+        "cluster list": (4, "", "error: nobody"),
+        f"pair status broker-a --replica {';'.join(ADDRESSES.values())}": (1, printed(HEALTHY), ""),
+        "status --expect - --down-after 5": (2, "", "Error: No such command"),
+    }
+    played = WithInput(responses, servers=f.expected_servers(*inventory()), everything=True)
+    found = run("rmq_status", played)["printed"]
+    assert (found["errors"], found["status"]) == (["nobody"], "")
+    assert json.loads(found["nameservers"]) == {"nameservers": []}
+    assert json.loads(found["pairs"][0]["stdout"]) == json.loads(printed(HEALTHY))
+    assert played.asked == list(responses)

@@ -72,6 +72,7 @@ PORT_UNREACHABLE = "the master's port is unreachable"
 INTERRUPTED = "a command was interrupted halfway"
 REPAIR = "check the firewall and the address of its host"
 UNHEARD = "the master is cut off from the nameservers"
+IN_SYNC_KINDS = frozenset({"ok", "free", "verify", "blocked", "drained", "apply", "reconnect"})
 
 
 class Instruction(NamedTuple):
@@ -102,7 +103,7 @@ class Instruction(NamedTuple):
         would block the playbook that shortens the retention, and damage would block an upgrade or a
         rebuild.
         """
-        return self.kind in {"ok", "free", "verify", "blocked", "drained", "apply", "reconnect"}
+        return self.kind in IN_SYNC_KINDS
 
 
 def _advise(

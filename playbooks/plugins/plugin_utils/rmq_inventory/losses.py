@@ -1,7 +1,7 @@
 """Decides from what status.yml has observed which one playbook repairs a loss.
 
-status.yml calls `loss_advice`, and prints the advice; nothing is repaired here. The losses and
-their playbooks are:
+status.py calls `loss_advice`, and status.yml prints the advice; nothing is repaired here. The
+losses and their playbooks are:
 
     most nameservers are lost, and a pair has a store ──▶ recover_majority
     no replica of a broker has its store ───────────────▶ recover with an S3 bucket, else restore
@@ -253,8 +253,8 @@ def loss_advice(
 ) -> dict[str, Any]:
     """The `playbook` that repairs a loss, or "", the `lines` for people, and the lost `brokers`.
 
-    `report` is that of `status_report`, and `pairs` are the results of tasks/ask_pairs.yml. Both
-    are missing if no host could query the cluster.
+    `report` has the listings of `nameservers` and `brokers`, and `pairs` the output of `pair
+    status`, as the module rmq_status returns it. Both are missing if no host could query the cluster.
     """
     seen = Observations(hostvars, groups, report or {}, pairs)
     candidates = [advise_on_nameservers(seen), advise_on_brokers(seen)]

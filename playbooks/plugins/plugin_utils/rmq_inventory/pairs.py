@@ -65,7 +65,7 @@ def view_of(text: str, pair: str, instances: Sequence[Instance] = ()) -> PairVie
 
 
 def view_in(result: TaskResult, instances: Sequence[Instance]) -> PairView:
-    """Return the view in one result of tasks/ask_pairs.yml, whose `pair_name` names the pair."""
+    """Return the view in one result of `pair status`, whose `pair_name` names the pair."""
     return view_of(result.get("stdout", ""), result["pair_name"], instances)
 
 
@@ -177,7 +177,7 @@ def failback_plan(
     """Plan failback.yml, which makes the replica with broker_id 0 the master of each pair again.
 
     It returns the `switchovers` to do, and in `obstacles` a line for each pair that cannot switch.
-    `results` are those of tasks/ask_pairs.yml. `named` is a replica that is to lead its pair instead.
+    `results` are those of `pair status`. `named` is a replica that is to lead its pair instead.
     """
     switchovers = []
     obstacles = []

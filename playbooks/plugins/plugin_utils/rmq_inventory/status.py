@@ -1,168 +1,205 @@
-"""Turns the responses that status.yml collects into data for programs and lines for people.
+"""Adds what only ssh and the inventory can tell to the answer of `broker-trio status`.
 
-That playbook runs three `broker-trio` commands on one host, and passes their task results here:
+    a host: rmq_status ─▶ ClusterStatus ─┬─▶ status_report    for status.yml
+    every host: rmq_host (`host_read`) ──┴─▶ work_obstacles   before an upgrade or a patch
 
-    cluster nameservers --json ─┐                ┌─▶ the recap's `told` (BROKER_TRIO_RECAP)
-    cluster list --json ────────┼─▶ status_report┤
-    pair status --json ─────────┘                └─▶ status_lines: a table each, a line a pair
+The package judges the cluster (broker_trio/ops/status/). status.yml takes the answer of the host's
+own `status` command. Where a release lacks it, and for checks that concern only the servers, the
+controller judges the listings of other commands with the same code.
 
-`told` is the part of the run's JSON recap in which a playbook reports data, and the environment
-variable BROKER_TRIO_RECAP names the recap's file.
-
-A pair's verdict is given as a word (such as ok, wait or promote), a sentence, and the next command.
-`instances` are the inventory's brokers.
-
-A server that did not respond has a row with its error. A broker is shown with the host and replica
-that the inventory has for its address, because its broker id says only whether it is the master now.
+`asked` is the result of the module rmq_status. It has no `printed` if no host could be asked.
 """
 
 import json
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from broker_trio.client.admin.pairs.verdict import verdict
-from broker_trio.client.admin.pairs.view import label
+import msgspec
+from msgspec.structs import replace
 
-from .instances import Instance
-from .operations import TaskResult
-from .pairs import view_in
+from broker_trio.client.admin.pairs.verdict import IN_SYNC_KINDS
+from broker_trio.ops.status.answer import (
+    ClusterStatus,
+    Concern,
+    ExpectedServer,
+    read_status,
+    status_to_json,
+)
+from broker_trio.ops.status.judge import judge_status, locate
+from broker_trio.ops.status.listings import read_listings
+from broker_trio.ops.status.observation import Observation
+from broker_trio.ops.status.text import list_status_lines
 
-Row = Mapping[str, Any]
+from .hosts_down import advise_on_host
+from .instances import (
+    NAMESERVER_UNIT,
+    SERVER_GROUPS,
+    Groups,
+    HostVars,
+    all_instances,
+    hosts_of,
+    nameserver_of,
+)
+from .losses import loss_advice
+from .messages import playbook_command
+from .operations import TaskResult, query_host
+from .pairs import parsed, view_in
 
-
-def why_not(asked: TaskResult) -> str:
-    """Why a command gave no response, in one line."""
-    return " ".join(str(asked.get("stderr") or asked.get("msg") or "no answer").split())
-
-
-def rows_of(asked: TaskResult, key: str) -> list[Row]:
-    """The rows of a response; where there is none, one row that says why."""
-    try:
-        return list(json.loads(asked["stdout"])[key])
-    except (KeyError, ValueError):
-        return [{"error": why_not(asked)}]
-
-
-def pair_statuses(
-    results: Sequence[TaskResult], instances: Sequence[Instance]
-) -> list[dict[str, str]]:
-    """Return a row for each pair, with its master and the verdict.
-
-    `results` are those of tasks/ask_pairs.yml, in each of which `pair_name` names the pair.
-    """
-    return [pair_status(each, instances) for each in results]
-
-
-def pair_status(result: TaskResult, instances: Sequence[Instance]) -> dict[str, str]:
-    """Build one pair's row.
-
-    `owner` is its master or "", and `host` is the master's host. `word`, `text` and `next` are the
-    three parts of the verdict.
-    """
-    row = {"pair": result["pair_name"], "owner": "", "host": "", "word": "", "next": ""}
-    if not result.get("stdout"):
-        return {**row, "text": why_not(result)}
-    view = view_in(result, instances)
-    # `classic` has the slaves whose master is an Apache RocketMQ broker.
-    if view.classic and not view.replicas:
-        return {**row, "text": "it replicates an Apache RocketMQ master"}
-    todo = verdict(view).instruction
-    master = label(view.last_master) if view.last_master else ""
-    advice = {"word": todo.heading, "text": todo.text, "next": todo.command}
-    return {**row, "owner": master, "host": view.hosts.get(master, ""), **advice}
+RUNNING = ("active", "activating")
+NOT_ASKED = "no host can query the cluster: each is unreachable, or has no release installed"
+ONLY_SERVERS = "groups, backups and pending restarts are unknown: `status` did not run on the host"
+NO_SETTINGS = (
+    "has no settings, so it is not deployed. If its pair was decommissioned, remove it from the "
+    "inventory"
+)
 
 
-def pair_lines(pairs: Sequence[Row]) -> list[str]:
-    """One line for each pair: its master with its host, and the last lines of `pair status`."""
-    lines = []
-    for each in pairs:
-        text = f"{each['word']}: {each['text']}" if each["word"] else each["text"]
-        if not each["owner"]:
-            text = f"no master is known; {text}"
-        elif each["word"] != "ok":  # That verdict begins with the master.
-            master = " on ".join(filter(None, (each["owner"], each["host"])))
-            text = f"{master} is the master; {text}"
-        lines.append(f"{each['pair']}: {text}" + (each["next"] and f"; next: {each['next']}"))
-    return lines or ["no pair: all brokers are single"]
+def expected_servers(hostvars: HostVars, groups: Groups) -> list[dict[str, str]]:
+    """The inventory's nameservers and brokers, as `broker-trio status --expect` takes them."""
+    servers: list[dict[str, str]] = json.loads(msgspec.json.encode(_expect(hostvars, groups)))
+    return servers
 
 
-def status_report(
-    nameservers: TaskResult,
-    brokers: TaskResult,
-    pairs: TaskResult,
-    instances: list[Instance],
-    silent: list[str],
-) -> Row:
-    """Return the status for programs, from the task results of the three commands.
+def _expect(hostvars: HostVars, groups: Groups) -> list[ExpectedServer]:
+    # `str` makes a plain string of Ansible's own type, which msgspec refuses.
+    servers = [
+        ExpectedServer("nameserver", str(nameserver_of(hostvars[host])["address"]), host=str(host))
+        for host in hosts_of(groups, ["nameservers"])
+    ]
+    brokers = all_instances(hostvars, hosts_of(groups, ["brokers"]))
+    sizes = Counter(each["name"] for each in brokers)
+    for each in brokers:
+        name = each["replica"] if sizes[each["name"]] > 1 else each["name"]
+        servers.append(ExpectedServer("broker", str(each["address"]), str(name), str(each["host"])))
+    return servers
 
-    `silent` are the hosts that are unreachable, or have no release installed.
-    """
-    return {
-        "nameservers": rows_of(nameservers, "nameservers"),
-        "brokers": rows_of(brokers, "brokers"),
-        "pairs": pair_statuses(pairs.get("results", []), instances),
-        "silent": silent,
+
+def read_query_host(hostvars: HostVars, hosts: Sequence[str]) -> str:
+    """Choose the host that asks the cluster, among these that have been read."""
+    return query_host([{**hostvars[host]["host_read"], "candidate": host} for host in hosts])
+
+
+def _observe(printed: TaskResult) -> Observation:
+    views = [view_in(each, ()) for each in printed["pairs"] if each["stdout"]]
+    return read_listings(str(printed["nameservers"]), str(printed["brokers"]), views)
+
+
+def _unobserved(subject: str, text: str) -> Concern:
+    return Concern(level="act", kind="unobserved", subject=str(subject), text=str(text))
+
+
+def _list_reads(hostvars: HostVars, groups: Groups) -> dict[str, TaskResult]:
+    """The result of reading each host, except those that --limit leaves out."""
+    reads = {host: hostvars[host].get("host_read") for host in hosts_of(groups, SERVER_GROUPS)}
+    return {host: read for host, read in reads.items() if read}
+
+
+def _find_blind_spots(hostvars: HostVars, groups: Groups, asked: TaskResult) -> Iterator[Concern]:
+    """Yield each host that could not be read, and each listing that is missing."""
+    for host, read in _list_reads(hostvars, groups).items():
+        if "facts" not in read:
+            why = " ".join(str(read.get("msg", "no answer")).split())
+            yield _unobserved(host, f"{host}: cannot be asked: {why}")
+    if "printed" not in asked:
+        yield _unobserved("cluster", asked.get("msg") or NOT_ASKED)
+    for error in asked.get("printed", {}).get("errors", []):
+        yield _unobserved("servers", f"the servers could not be listed: {error}")
+
+
+def _explain_down_servers(
+    hostvars: HostVars, groups: Groups, status: ClusterStatus
+) -> tuple[list[Concern], str]:
+    """Return a concern for each server that is not deployed, and how to start the stopped ones."""
+    reads = _list_reads(hostvars, groups)
+    brokers = {each["address"]: each for each in all_instances(hostvars, groups["brokers"])}
+    undeployed = []
+    starts = []
+    for server in status.servers:
+        facts = reads.get(server.host, {}).get("facts")
+        broker = brokers.get(server.address)
+        if server.is_up or not facts or not (broker or server.kind == "nameserver"):
+            continue
+        unit = broker["unit"] if broker else NAMESERVER_UNIT
+        if broker and broker["instance"] not in facts["configured"]:
+            text = f"{locate(server)} {NO_SETTINGS}"
+            undeployed.append(Concern(level="act", kind="broker", subject=server.name, text=text))
+        elif (broker or unit in facts["units"]) and facts["units"].get(unit) not in RUNNING:
+            starts.append(f"systemctl start {unit} on {server.host}")
+    return undeployed, ", ".join(starts)
+
+
+def _read_answer(hostvars: HostVars, groups: Groups, printed: TaskResult) -> ClusterStatus:
+    if not printed:
+        return ClusterStatus(is_healthy=False, needs_person=True, is_reached=False, next_command="")
+    if printed["status"]:
+        return read_status(printed["status"].encode())
+    status = judge_status(_observe(printed), _expect(hostvars, groups))
+    note = Concern(level="note", kind="unobserved", subject="groups", text=ONLY_SERVERS)
+    return replace(status, concerns=(*status.concerns, note))
+
+
+def status_report(hostvars: HostVars, groups: Groups, asked: TaskResult) -> dict[str, Any]:
+    """Return the `lines` of status.yml for people, and what is `told` in its JSON recap."""
+    printed = asked.get("printed", {})
+    status = _read_answer(hostvars, groups, printed)
+    undeployed, starts = _explain_down_servers(hostvars, groups, status)
+    if own := [*_find_blind_spots(hostvars, groups, asked), *undeployed]:
+        concerns = (*own, *status.concerns)
+        status = replace(status, concerns=concerns, is_healthy=False, needs_person=True)
+    listings = parsed(printed.get("nameservers", "")) | parsed(printed.get("brokers", ""))
+    loss = loss_advice(hostvars, groups, listings, printed.get("pairs", []))
+    # The playbook that repairs a loss must run before anything is started or promoted.
+    if loss["playbook"]:
+        starts = ""
+        status = replace(status, is_healthy=False, needs_person=True, next_command="")
+    lines = list_status_lines(status) + ([f"next: {starts}"] if starts else []) + loss["lines"]
+    problems = [one.text for one in status.concerns if one.level != "note"]
+    told = {
+        "status": json.loads(json.dumps(status_to_json(status))),  # Ansible takes no tuples.
+        "health": {"passed": status.is_healthy, "problems": problems},
+        "loss": loss,
     }
+    return {"lines": lines, "told": told}
 
 
-def table(heads: list[str], rows: list[list[Any]]) -> list[str]:
-    """Columns side by side, two spaces between them; the heads of numbers begin with `>`."""
-    right = [head.startswith(">") for head in heads]
-    texts = [[head.lstrip(">") for head in heads], *[[str(cell) for cell in row] for row in rows]]
-    widths = [max(map(len, column)) for column in zip(*texts, strict=True)]
-    return [
-        "  ".join(
-            cell.rjust(width) if to_right else cell.ljust(width)
-            for cell, width, to_right in zip(row, widths, right, strict=True)
-        ).rstrip()
-        for row in texts
-    ]
+def _endangers_work(status: ClusterStatus, concern: Concern) -> bool:
+    """Whether restarts are unsafe with this concern, which is about a server or a broker name.
+
+    A damaged store, a drained pair or a mode that is not in effect stops no work that may repair it.
+    """
+    pair = next((one for one in status.pairs if one.name == concern.subject), None)
+    if concern.kind == "pair" and pair is not None and pair.verdict in IN_SYNC_KINDS:
+        return not pair.takes_sends and pair.verdict != "drained"
+    return concern.level != "note"
 
 
-def nameserver_row(row: Row, hosts: Mapping[str, str]) -> list[Any]:
-    """A nameserver's numbers of brokers and topics, and the routes that only others have."""
-    address = row.get("nameserver", "")
-    problem = row.get("error", "")
-    if not problem:
-        problem = "lacks: " + "; ".join(row["missing"]) if row["missing"] else "healthy"
-    counts = [row.get(key, "") for key in ("brokers", "topics")]
-    return [hosts.get(address, ""), address, *counts, problem]
+def work_obstacles(hostvars: HostVars, groups: Groups, asked: TaskResult) -> list[str]:
+    """Say why the servers must not be restarted one by one, and what to do. Empty if they may."""
+    concerns = list(_find_blind_spots(hostvars, groups, asked))
+    advice = []
+    if "printed" in asked:
+        seen = _observe(asked["printed"])._replace(drained=frozenset())
+        status = judge_status(seen, _expect(hostvars, groups))
+        dangers = [one for one in status.concerns if _endangers_work(status, one)]
+        undeployed, starts = _explain_down_servers(hostvars, groups, status)
+        concerns += undeployed + dangers
+        if starts:
+            advice.append(f"next: {playbook_command('site')}, or {starts}")
+        elif dangers:
+            advice.append(f"next: {playbook_command('status')}")
+    for host, read in _list_reads(hostvars, groups).items():
+        if read.get("unreachable"):
+            advice.append(f"next: {advise_on_host(groups, host)}")
+    return [one.text for one in concerns] + advice
 
 
-def broker_row(row: Row, known: Mapping[str, Instance]) -> list[Any]:
-    """A broker's host, replica, current role and load."""
-    address = row.get("address", "")
-    mine = known.get(address, {})
-    who = [mine.get("host", ""), mine.get("replica") or row.get("broker", ""), address]
-    rates = ["%.1f" % row[key] if key in row else "" for key in ("in_per_s", "out_per_s")]
-    disk = "%.0f %%" % (100 * row["disk_used_ratio"]) if "disk_used_ratio" in row else ""
-    version = "" if "error" in row else row.get("version", "")
-    # A slave's cell stays empty: `stored` counts only sends, so it would seem to have nothing.
-    stored = "" if row.get("role") == "slave" else row.get("stored", "")
-    numbers = [*rates, stored, disk]
-    remark = row.get("error") or ""
-    if row.get("refuses"):
-        remark = "refuses sends: " + row["refuses"]
-    elif row.get("drained"):
-        remark = "drained: accepts no new messages"
-    return [*who, row.get("role", ""), version, *numbers, remark]
-
-
-def status_lines(
-    reported: Row, instances: list[Instance], nameservers: Mapping[str, str]
-) -> list[str]:
-    """The status for people. `nameservers` are hosts by address, `instances` the inventory's."""
-    known = {each["address"]: each for each in instances}
-    shown = {row.get("address", "") for row in reported["brokers"]}
-    # A row without an address is the error of a failed command, so nothing is known of any broker.
-    unseen = [a for a in known if a not in shown] if "" not in shown else []
-    brokers = reported["brokers"] + [
-        {"address": a, "error": "not registered at any nameserver"} for a in unseen
-    ]
-    heads = ["host", "nameserver", ">brokers", ">topics", ""]
-    lines = table(heads, [nameserver_row(row, nameservers) for row in reported["nameservers"]])
-    numbers = [">in/s", ">out/s", ">stored", ">disk"]
-    heads = ["host", "replica", "address", "role", "version", *numbers, ""]
-    lines += ["", *table(heads, [broker_row(row, known) for row in brokers])]
-    lines += ["", *pair_lines(reported["pairs"])]
-    return [*lines, "silent: " + (", ".join(reported["silent"]) or "nobody")]
+def master_lines(hostvars: HostVars, groups: Groups, asked: TaskResult) -> list[str]:
+    """Return a line for each pair, with its master and what is wrong with it."""
+    if "printed" not in asked:
+        return [NOT_ASKED]
+    lines = []
+    for pair in judge_status(_observe(asked["printed"]), _expect(hostvars, groups)).pairs:
+        master = f"{pair.master} on {pair.master_host} is the master" if pair.master else ""
+        lines.append(f"{pair.name}: {'; '.join(filter(None, (master, pair.problem)))}")
+    return lines

@@ -35,7 +35,6 @@ from tests.unit.client.admin.pairs.views import (
     ADDRESSES,
     ALONE,
     BOTH,
-    INSTANCES,
     NAME,
     NAMESERVERS,
     A,
@@ -48,6 +47,7 @@ from tests.unit.client.admin.pairs.views import (
 )
 from tests.unit.client.fake_net import FakeStream, no, yes
 from tests.unit.console.served import served
+from tests.unit.playbooks.asked_cluster import ask, inventory
 from tests.unit.playbooks.playbooks import filters
 
 f = filters()
@@ -196,11 +196,10 @@ def test_command_playbook_console_and_page_agree(state: State, monkeypatch) -> N
     assert trio.run(read_console, connect) == (text, state.command)
 
     asked = {"pair_name": NAME, "stdout": run("pair", "status", NAME, "--json", code=code).stdout}
-    report = f.status_report({}, {}, {"results": [asked]}, INSTANCES, [])
-    (shown,) = (each for each in f.status_lines(report, INSTANCES, {}) if each.startswith(NAME))
-    with_host_names = re.sub(r" on 127\.0\.0\.(\d)", r" on mq-\1", line)
-    next_command = state.command and f"; next: broker-trio {state.command}"
-    assert shown.endswith(f" {with_host_names}{next_command}")
+    (shown,) = f.status_report(*inventory(), ask(state.seen, asked))["told"]["status"]["pairs"]
+    if state.seen.replicas:
+        assert shown["text"] == re.sub(r" on 127\.0\.0\.(\d)", r" on mq-\1", text)
+    assert (shown["problem"] == "") == (code == 0)
 
     if state.page:
         check_page(state.page, word, state.command)

@@ -123,5 +123,5 @@ def printed(seen: PairView) -> str:
 
 
 def asked(seen: PairView) -> dict[str, str]:
-    """One result of tasks/ask_pairs.yml."""
+    """One result of `pair status` in a playbook."""
     return {"pair_name": seen.broker_name, "stdout": printed(seen)}
