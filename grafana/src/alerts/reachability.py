@@ -34,7 +34,7 @@ REACHABILITY = (
             f"{PAIR} It names the address and the nameservers' error.",
             "On the master's host, `broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
         ],
-        remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. Read the verdict before you try anything else. If it says `blocked`, the slave still replicates, and failover is manual or paused or the slave is unreachable too. If it says `wait`, no replica can take over: the slave is unreachable too, or the master runs without it (degraded) and has the only copy of its latest messages. Do not promote the slave then.",
+        remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. Read the verdict before you try anything else. If it says `blocked`, the slave still replicates, and failover is manual or paused or the slave is unreachable too. If it says `wait` and names no replica that takes over by itself, none can: the slave is unreachable too, or the master runs without it (degraded) and has the only copy of its latest messages. Do not promote the slave then.",
         if_that_fails="Read the verdict again. If it says `promote` or `degrade`, run the command that it shows. After a promotion, an asynchronous pair loses what its slave lacks. If you have closed the port to the nameservers on purpose, restart them one at a time, so that they forget that they could connect.",
         checked_at="2m",
         fires=[
