@@ -4,9 +4,11 @@ import json
 from collections.abc import Callable
 from typing import NamedTuple
 
+import click
 import pytest
 from msgspec.structs import replace
 
+from broker_trio.cli.pair import command as pair_commands
 from broker_trio.client.admin.pairs import pairs
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import ResponseCode
@@ -219,6 +221,13 @@ STEPS = [
     for case in (*CASES, TO_LEARNER)
     for kind in case.orders
 ]
+
+
+def test_every_command_that_carries_out_a_plan_has_a_case() -> None:
+    """`pair adopt` sends one request to each nameserver, and has no steps."""
+    commands = [one for one in vars(pair_commands).values() if isinstance(one, click.Command)]
+    acting = {one.name for one in commands if any(p.name == "dry_run" for p in one.params)}
+    assert acting - {word for case in CASES for word in case.words} == {"adopt"}
 
 
 @pytest.mark.parametrize(("case", "kind"), STEPS)
