@@ -74,6 +74,20 @@ def unpack(message: MessageExt) -> tuple[bytes, str]:
         return message.stored_body, str(error)
 
 
+def contains(body: bytes, text: str) -> bool:
+    """Whether the unpacked body has the text, as it is or with the escapes of JSON."""
+    if text.encode() in body:
+        return True
+    if b"\\" not in body:
+        return False
+    # Read the whole body as one JSON string. That resolves its escapes, and builds no document.
+    inner = body.replace(rb"\\", rb"\u005c").replace(rb"\"", b'"').replace(b'"', rb"\"")
+    try:
+        return text in json.loads(f'"{inner.decode()}"', strict=False)
+    except ValueError:  # It is not JSON, so its backslashes are no escapes.
+        return False
+
+
 def shown(message: MessageExt) -> ShownBody:
     body, problem = unpack(message)
     text = None if problem else _text(body, TEXT_BYTES_MAX)

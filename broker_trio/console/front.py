@@ -1,6 +1,6 @@
 """Checks each HTTP request before it is routed, and adds the security headers to each response.
 
-It refuses an unknown Host (DNS rebinding), a form from another site, and a large or slow body. It
+It refuses an unknown Host (DNS rebinding) and a form from another site. It
 reads what a reverse proxy says about the browser, and hands the request to Starlette by ASGI.
 """
 
@@ -38,8 +38,8 @@ HEADERS: Final = {
 class Front:
     """Runs an ASGI application for the HTTP server.
 
-    The request's state gets two members: `form` has the parsed form, and `held` is an exit stack
-    that is closed after the response has been sent.
+    The request's state gets two members: `form` has the parsed form, or None if it was too large or
+    too slow. `held` is an exit stack that is closed after the response has been sent.
     """
 
     def __init__(self, app: ASGIApp, hosts: Iterable[str], forwarded_from: Iterable[str]) -> None:
@@ -73,12 +73,12 @@ class Front:
                 headers = _secure_headers(start["headers"], is_forwarded_https=is_forwarded_https)
                 await respond(HttpResponse(start["status"], headers, pieces))
 
-        form = None  # stays None if the body was too large or too slow, which `_refusal` refuses
+        form = None
         if request.body is not None:
             form = dict(parse_qsl(request.body.decode(errors="replace")))
         async with AsyncExitStack() as held:
             scope["state"] = {"form": form, "held": held}
-            await (self._refusal(scope, form) or self._app)(scope, receive, send)
+            await (self._refusal(scope) or self._app)(scope, receive, send)
 
     def _scope_of(self, request: HttpRequest) -> Scope:
         raw_path, _, query = request.target.partition(b"?")
@@ -97,14 +97,11 @@ class Front:
             "client": (self._find_browser(peer, Headers(raw=headers)), 0),
         }
 
-    def _refusal(self, scope: Scope, form: dict[str, str] | None) -> Response | None:
+    def _refusal(self, scope: Scope) -> Response | None:
         headers = Headers(scope=scope)
         if scope["path"] not in PROBES and not self._is_known(headers.get("host", "")):
             text = "this console does not serve that host name: add it to `hosts` in its settings\n"
             return PlainTextResponse(text, 421)
-        if form is None:
-            text = f"a form may have {FORM_BYTES_MAX} bytes, and take {FORM_S_MAX:g} s\n"
-            return PlainTextResponse(text, 413)
         if scope["method"] not in {"GET", "HEAD"} and _is_from_another_site(headers):
             return PlainTextResponse(_explain_refused_form(headers), 403)
         return None

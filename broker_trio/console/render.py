@@ -9,6 +9,7 @@ from urllib.parse import quote, urlencode
 import jinja2
 
 from broker_trio import __version__
+from broker_trio.console.front import FORM_BYTES_MAX
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.model.plurals import counted
 from broker_trio.ops.text import age_text, now_ms, span_text, time_text
@@ -37,7 +38,10 @@ TEMPLATES: Final = jinja2.Environment(
     auto_reload=False,
 )
 TEMPLATES.globals.update(
-    link=link, version=__version__, zone=lambda: datetime.now().astimezone().tzname()
+    link=link,
+    version=__version__,
+    form_bytes_max=FORM_BYTES_MAX,
+    zone=lambda: datetime.now().astimezone().tzname(),
 )
 TEMPLATES.filters.update(
     number=number,

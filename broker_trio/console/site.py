@@ -14,7 +14,7 @@ from starlette.routing import Route
 
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.errors import AccessRefused, InvalidArgument, NoRoute, NotSignedIn
-from broker_trio.console.front import Front
+from broker_trio.console.front import FORM_BYTES_MAX, FORM_S_MAX, Front
 from broker_trio.console.pages import (
     actions,
     cluster,
@@ -29,7 +29,7 @@ from broker_trio.console.pages import (
     topics,
 )
 from broker_trio.console.render import link
-from broker_trio.console.visit import BadRequest, Console, Forbidden, NotFound, Visit
+from broker_trio.console.visit import BadRequest, Console, Forbidden, FormTooLarge, NotFound, Visit
 from broker_trio.model.addresses import host_of
 from broker_trio.ops.connection.advice import failure_of, next_command
 from broker_trio.ops.errors import Failure, NobodyReached, sole_error
@@ -77,6 +77,20 @@ WITHOUT_SESSION: Final[dict[str, PageHandler]] = {
     "GET /runbooks/{name}/": runbooks.runbook,
     "GET /{name:path}": lists.unknown,
 }
+# The templates whose block `form` an error page shows again, with what was typed.
+FORMS: Final = {
+    "GET /topics": "topics",
+    "GET /topics/{name}/messages": "messages",
+    "GET /topics/{name}/lite": "lite_topics",
+    "GET /message": "find_message",
+    "GET /groups": "groups",
+    "GET /dead-letters": "dead_letter_list",
+    "GET /events": "events",
+    "GET /timers": "timers",
+    "GET /transactions": "transactions",
+    "GET /clients": "clients",
+    "GET /accounts": "accounts",
+}
 STATIC: Final = {
     "charts.css": "text/css",
     "console.css": "text/css",
@@ -87,6 +101,7 @@ STATUSES: Final[tuple[tuple[int, tuple[type[Exception], ...]], ...]] = (
     (400, (BadRequest, InvalidArgument)),
     (403, (Forbidden, AccessRefused)),
     (404, (NotFound, NoRoute, NoSuchGroup)),
+    (413, (FormTooLarge,)),
 )
 
 log = structlog.get_logger("console")
@@ -114,15 +129,20 @@ def _route(console: Console, key: str, page: PageHandler) -> Route:
 
     async def endpoint(request: Request) -> Response:
         visit = Visit(console, request)
+        if request.state.form is None:
+            text = f"a form may have {FORM_BYTES_MAX} bytes once encoded, and take {FORM_S_MAX:g} s"
+            too_large = FormTooLarge(text, "the command line takes larger messages")
+            return _render_failure(visit, key, too_large)
         try:
             with trio.move_on_after(PAGE_S_MAX):
                 return await page(visit)
         except Exception as error:  # noqa: BLE001 -- shown, and logged if it is a defect
-            return _render_failure(
-                visit, sole_error(error) if isinstance(error, ExceptionGroup) else error
-            )
+            cause = sole_error(error) if isinstance(error, ExceptionGroup) else error
+            return _render_failure(visit, key, cause)
         advice = visit.command("broker-trio doctor")
-        return _render_failure(visit, NobodyReached(f"no result within {PAGE_S_MAX:g} s", advice))
+        return _render_failure(
+            visit, key, NobodyReached(f"no result within {PAGE_S_MAX:g} s", advice)
+        )
 
     return Route(path, endpoint, methods=[method])
 
@@ -140,7 +160,7 @@ def _require_sign_in(page: PageHandler) -> PageHandler:
             return _to_sign_in(visit)
         is_form = visit.request.method == "POST"
         if is_form and not compare_digest(visit.raw("token").encode(), session.token.encode()):
-            raise Forbidden("this form has expired", "go back, reload the page and send it again")
+            raise Forbidden("this form is from an earlier session", "check it, and send it again")
         # `console.pages` limits how many pages ask the cluster at once.
         async with console.pages, console.open(session) as connected:
             if await visit.enter(connected):
@@ -156,7 +176,7 @@ def _to_sign_in(visit: Visit) -> Response:
     return RedirectResponse(link("sign-in", next=None if back == "/" else back), 303)
 
 
-def _render_failure(visit: Visit, error: BaseException) -> Response:
+def _render_failure(visit: Visit, key: str, error: BaseException) -> Response:
     """Turn a page's error into an error page, or into a redirect to the sign-in form."""
     # The cluster demands an account, and the visitor has not signed in.
     if isinstance(error, NotSignedIn) and not visit.session.user:
@@ -165,7 +185,7 @@ def _render_failure(visit: Visit, error: BaseException) -> Response:
     if not isinstance(failure, Failure):  # `failure_of` returns an unexpected error unchanged
         log.error("console.page_failed", path=visit.request.scope["path"], exc_info=error)
         failure = Failure("the console has a defect", "its log has the traceback")
-        return visit.render("failure", 500, failure=failure, status=500)
+        return _render_with_form(visit, key, 500, failure)
     if not visit.cluster_name and isinstance(failure, NobodyReached):
         # The cluster did not respond even to the page's first requests, which find its name. The
         # usual advice for that is about a command's options, which a visitor cannot change.
@@ -175,4 +195,13 @@ def _render_failure(visit: Visit, error: BaseException) -> Response:
         text = failure.message.replace(NO_TLS, "it speaks no TLS, which the console demands")
         failure = Failure(text, NO_TLS_ADVICE)
     status = next((code for code, kinds in STATUSES if isinstance(error, kinds)), 502)
-    return visit.render("failure", status, failure=failure, status=status)
+    return _render_with_form(visit, key, status, failure)
+
+
+def _render_with_form(visit: Visit, key: str, status: int, failure: Failure) -> Response:
+    """Show a failure above the form that has led to it, if the route `key` has one."""
+    if key == "POST /actions/{name}" and visit.name in actions.ACTIONS:
+        return visit.render("action", status, action=actions.ACTIONS[visit.name], failure=failure)
+    if key == "POST /sign-in":
+        return visit.render("sign_in", status, problem=failure.message)
+    return visit.render("failure", status, failure=failure, status=status, form=FORMS.get(key))

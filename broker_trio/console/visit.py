@@ -6,7 +6,7 @@ Each page opens its own connections and closes them, so nothing that one account
 another, and a page that is left costs nothing more.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from typing import Final, Generic, NamedTuple, TypeVar, final
 
@@ -25,6 +25,7 @@ from broker_trio.console.changes import PlannedChanges
 from broker_trio.console.config import ConsoleConfig
 from broker_trio.console.render import TEMPLATES, link
 from broker_trio.console.sessions import ConsoleSession, ConsoleSessions, SignInAttempts
+from broker_trio.model.names import is_retry
 from broker_trio.model.parse.times import read_time
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.identity import CommandIdentity
@@ -47,6 +48,10 @@ T = TypeVar("T")
 
 class BadRequest(Failure):
     """A parameter or a field of a form is invalid."""
+
+
+class FormTooLarge(Failure):
+    """A form was too large or too slow, so none of its fields has been read."""
 
 
 class NotFound(Failure):
@@ -137,7 +142,11 @@ class Paged(NamedTuple, Generic[T]):
 
 @final
 class Visit:
-    """One request. `missing` names what its page lacks, with the reason."""
+    """One request, and what the frame of its page (templates/base.html) says of its gaps.
+
+    `missing` names what the page lacks, with the reason. `hidden` describes what the account may
+    not see. `choices` has the options of the page's form, which an error page shows too.
+    """
 
     cluster: Cluster
     info: ClusterInfo
@@ -151,8 +160,12 @@ class Visit:
         self.target = console.target_of(self.session)
         self.peer = request.client.host if request.client else "unknown"
         self.missing: dict[str, str] = {}
+        self.hidden: list[str] = []
+        self.choices: dict[str, Sequence[str]] = {}
         self.cluster_name = ""
-        self._values = request.state.form if request.method == "POST" else request.query_params
+        self.has_all_rights = not self.session.user  # Without an account, nothing is filtered.
+        form = request.state.form or {}
+        self._values = form if request.method == "POST" else request.query_params
 
     async def enter(self, cluster: Cluster) -> bool:
         """Connect to the cluster. False if it does not accept the session's account.
@@ -162,9 +175,11 @@ class Visit:
         self.cluster = cluster
         try:
             self.info = await cluster.nameservers.cluster_info()
-            user = self.session.user
-            if user and (await cluster.admin.accounts.whoami()).user != user:
-                return False
+            if self.session.user:
+                me = await cluster.admin.accounts.whoami()
+                if me.user != self.session.user:
+                    return False
+                self.has_all_rights = me.type == "Super"
         except NotSignedIn:
             return False
         self.cluster_name = ", ".join(sorted(self.info.cluster_addr_table))
@@ -177,12 +192,31 @@ class Visit:
 
     async def may_inspect_cluster(self) -> bool:
         """Whether the account has the right Get on the cluster."""
-        accounts = self.cluster.admin.accounts
-        user = self.session.user
         for name in self.info.cluster_addr_table or ["DefaultCluster"]:
-            if user and not (await accounts.test(user, "Get", f"Cluster:{name}")).allowed:
+            if not await self._may_get(f"Cluster:{name}"):
                 return False
         return True
+
+    async def find_hidden_topics(self, topics: Iterable[str]) -> set[str]:
+        """Those of a group's topics that the list of topics would not show to this account.
+
+        Brokers name a group's topics to everybody who may inspect the group.
+        """
+        if await self.may_inspect_cluster():
+            return set()
+        resources = {topic: f"Topic:{topic}" for topic in topics if not is_retry(topic)}
+        allowed = (await ask_each(resources, self._may_get)).all()
+        return {topic for topic in resources if not allowed[topic]}
+
+    async def note_hidden(self, things: str) -> None:
+        """Say that brokers have left the topics or groups of other accounts out of a list."""
+        if not await self.may_inspect_cluster():
+            self.hidden.append(f"{things} on which your account lacks the right Get")
+
+    async def _may_get(self, resource: str) -> bool:
+        if self.has_all_rights:
+            return True
+        return (await self.cluster.admin.accounts.test(self.session.user, "Get", resource)).allowed
 
     async def part(self, name: str, work: Awaitable[T]) -> T | None:
         """Await one part of a page. If it fails, note why in `missing` and return None."""

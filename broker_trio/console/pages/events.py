@@ -24,5 +24,6 @@ async def show_events(visit: Visit) -> Response:
             row.event.kind, row.describe_event(), row.describe_sender(), *row.list_servers()
         )
     ]
-    hidden = sum(server.hidden for server in servers)
-    return visit.render("events", events=visit.paged(rows), hidden=hidden)
+    if hidden := sum(server.hidden for server in servers):
+        visit.hidden.append(f"{hidden:,} of the servers' events, which your account may not see")
+    return visit.render("events", events=visit.paged(rows))

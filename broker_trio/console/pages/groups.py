@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 import trio
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from broker_trio.client.admin.dead_letters import cause_of, origin_topic, with_original_time
@@ -19,7 +20,9 @@ from broker_trio.console.visit import BadRequest, Visit
 from broker_trio.model.message import MessageExt
 from broker_trio.model.names import dlq_topic, is_retry
 from broker_trio.model.parse.sizes import bytes_text
+from broker_trio.model.plurals import counted
 from broker_trio.ops.actions.dead_letters import LetterFilter, export_letters
+from broker_trio.ops.diagnosis.causes import Diagnosis, GroupCause
 from broker_trio.ops.diagnosis.diagnose import diagnose
 from broker_trio.ops.views.balances import shown_balances
 from broker_trio.ops.views.groups import lag_to_json
@@ -29,8 +32,8 @@ from broker_trio.wire.overview import GroupRow
 BEHIND_S: Final = 60.0  # A group is behind if consuming its lag would take longer than this.
 COUNTED_MAX: Final = 1_000  # dead letters of one broker
 COUNT_S_MAX: Final = 2.0
-BALANCES_MAX: Final = 32
-CAUSES_MAX: Final = 20
+BALANCES_A_PAGE: Final = 32
+CAUSES_A_PAGE: Final = 20
 DEAD_LETTERS_MAX: Final = 20
 EXPORT_BYTES_MAX: Final = 16 << 20
 EXPORT_S_MAX: Final = 10.0
@@ -79,10 +82,29 @@ def _status(row: GroupRow) -> tuple[str, str]:
     return "ok", "consuming" if row.lag else "up to date"
 
 
-async def group_list(visit: Visit) -> Response:
+async def read_groups(visit: Visit) -> list[GroupRow]:
+    """The groups that the account may inspect, each with the topics that it may inspect."""
     found = await group_rows(visit.cluster)
     visit.missing |= found.problems
-    groups = ranked(row for row in found.rows if visit.matches(row.name, *row.topics))
+    await visit.note_hidden("the groups")
+    hidden = await _hide_topics(visit, (topic for row in found.rows for topic in row.topics))
+    return [
+        replace(row, topics=tuple(topic for topic in row.topics if topic not in hidden))
+        for row in found.rows
+    ]
+
+
+async def _hide_topics(visit: Visit, topics: Iterable[str]) -> set[str]:
+    """Return the topics that the page must leave out, and have its frame count them."""
+    hidden = await visit.find_hidden_topics(topics)
+    if hidden:
+        visit.hidden.append(f"{counted(len(hidden), 'topic')} that your account may not inspect")
+    return hidden
+
+
+async def group_list(visit: Visit) -> Response:
+    rows = await read_groups(visit)
+    groups = ranked(row for row in rows if visit.matches(row.name, *row.topics))
     return visit.render("groups", groups=visit.paged(groups))
 
 
@@ -93,31 +115,47 @@ async def group(visit: Visit) -> Response:
     lag = await cluster.admin.offsets.lag(name)
     visit.missing |= lag.problems
     tree = lag_to_json({name: lag})["groups"][0]
+    online = await visit.part("members", cluster.admin.connections.consumers(name))
+    subscriptions = online.subscriptions if online else {}
+    parents = [lag.lite_parent] if lag.lite_parent else []
+    hidden = await _hide_topics(visit, {*lag.by_topic(), *lag.balances, *subscriptions, *parents})
+    balances = [one for one in shown_balances(lag.balances) if one.topic not in hidden]
     queues = [
         {**row, "holder": diagnosis.holders.get(queue, "")}
         for queue, row in zip(lag.queues, tree["queues"], strict=True)
         if row["lag"] or not is_retry(queue.topic)
     ]
-    online = await visit.part("members", cluster.admin.connections.consumers(name))
+    held = Counter(row["holder"] for row in queues)
+    queues = [row for row in queues if row["topic"] not in hidden]
     return visit.render(
         "group",
         hour=await draw_charts(visit, "group", name),
-        diagnosis=diagnosis,
+        diagnosis=_without_details(diagnosis) if hidden else diagnosis,
+        hidden=hidden,
         is_paused=any(cause.kind == "paused" for cause in diagnosis.causes),
         lag=tree,
-        balances=[draw_balance(one) for one in shown_balances(lag.balances)[:BALANCES_MAX]],
+        balances=visit.paged([draw_balance(one) for one in balances], BALANCES_A_PAGE, "balances"),
         online=online,
-        held=Counter(row["holder"] for row in queues),
+        held=held,
         members=visit.paged(online.members if online else [], name="members"),
         queues=visit.paged(sorted(queues, key=lambda row: -row["lag"])),
-        topics=[topic for topic in lag.by_topic() if not is_retry(topic)],
+        topics=[topic for topic in lag.by_topic() if not is_retry(topic) and topic not in hidden],
     )
 
 
+def _without_details(diagnosis: Diagnosis) -> Diagnosis:
+    """Keep only the kind of each cause, since its texts and commands may name any topic."""
+    advice = "the details need the right Get on all topics of the group"
+    causes = [
+        GroupCause(cause.kind, cause.level, cause.kind.replace("_", " "), (), advice)
+        for cause in diagnosis.causes
+    ]
+    unchecked = ("what needs more rights, or has failed",) if diagnosis.unchecked else ()
+    return diagnosis._replace(causes=tuple(dict.fromkeys(causes)), unchecked=unchecked)
+
+
 async def dead_letter_list(visit: Visit) -> Response:
-    found = await group_rows(visit.cluster)
-    visit.missing |= found.problems
-    rows = [row for row in found.rows if row.dead_total and visit.matches(row.name)]
+    rows = [row for row in await read_groups(visit) if row.dead_total and visit.matches(row.name)]
     rows.sort(key=lambda row: -row.dead_waiting)
     return visit.render("dead_letter_list", groups=visit.paged(rows))
 
@@ -158,7 +196,7 @@ async def dead_letters(visit: Visit) -> Response:
         "dead_letters",
         dead=dead,
         topic=dlq_topic(name),
-        causes=causes.most_common(CAUSES_MAX) if causes is not None else None,
+        causes=visit.paged(causes.most_common() if causes else [], CAUSES_A_PAGE),
         counted=causes.total() if causes else 0,
         rows=rows,
     )

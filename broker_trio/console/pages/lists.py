@@ -6,11 +6,11 @@ from typing import Final
 
 from starlette.responses import RedirectResponse, Response
 
-from broker_trio.console.pages.groups import ranked
+from broker_trio.console.pages.groups import ranked, read_groups
 from broker_trio.console.render import link
 from broker_trio.console.visit import ROWS_A_PAGE, NotFound, Visit
 from broker_trio.ops.views.accounts import merge_denials, problems_of, reports_of
-from broker_trio.ops.views.overview import consumer_rows, group_rows, topic_rows
+from broker_trio.ops.views.overview import consumer_rows, topic_rows
 from broker_trio.ops.views.pending import due_first, timers_of, undecided_of
 
 MESSAGE_ID: Final = re.compile(r"[0-9A-F]{32,}")
@@ -21,7 +21,8 @@ async def timers(visit: Visit) -> Response:
     topic = visit.text("topic") or None
     key = visit.text("key") or None
     listed = await visit.part("the list", timers_of(visit.cluster, topic, key, ROWS_A_PAGE))
-    if listed is None and topic is None:  # only administrators may list those of all topics
+    needs_topic = listed is None and topic is None and not visit.has_all_rights
+    if needs_topic:  # only administrators may list those of all topics
         listed = await visit.part("the counts", timers_of(visit.cluster))
     lists, problems = listed or ({}, {})
     visit.missing |= problems
@@ -31,6 +32,7 @@ async def timers(visit: Visit) -> Response:
         timers=due_first(lists, ROWS_A_PAGE),
         counts=counts.most_common(MATCHES_MAX),
         total=counts.total(),
+        needs_topic=needs_topic,
         late_ms=max((one.late_ms for one in lists.values()), default=0),
     )
 
@@ -44,6 +46,8 @@ async def transactions(visit: Visit) -> Response:
 async def clients(visit: Visit) -> Response:
     members, problems = await consumer_rows(visit.cluster)
     visit.missing |= problems
+    if not visit.has_all_rights:  # A right on the cluster does not show them.
+        visit.hidden.append("the consumers of groups on which your account has no right")
     members += await visit.part("producers", visit.cluster.admin.connections.producers()) or []
     found = [one for one in members if visit.matches(one.group, one.client_id, one.address)]
     return visit.render("clients", clients=visit.paged(found))
@@ -68,12 +72,14 @@ async def accounts(visit: Visit) -> Response:
 async def search(visit: Visit) -> Response:
     if MESSAGE_ID.fullmatch(visit.text("q")):
         return RedirectResponse(link("message", id=visit.text("q")), 303)
-    topics, groups = await topic_rows(visit.cluster), await group_rows(visit.cluster)
+    topics = await topic_rows(visit.cluster)
     visit.missing |= topics.problems
+    await visit.note_hidden("the topics")
+    groups = await read_groups(visit)
     return visit.render(
         "search",
         topics=[row for row in topics.rows if visit.matches(row.name)][:MATCHES_MAX],
-        groups=ranked(row for row in groups.rows if visit.matches(row.name))[:MATCHES_MAX],
+        groups=ranked(row for row in groups if visit.matches(row.name))[:MATCHES_MAX],
     )
 
 

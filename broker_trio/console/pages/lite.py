@@ -18,8 +18,6 @@ from broker_trio.ops.views.lite import (
 
 async def lite_topics(visit: Visit) -> Response:
     shown = visit.text("show")
-    if shown == "largest" and visit.text("q"):
-        raise BadRequest("the largest backlogs cannot be filtered by name", "choose another list")
     search = LiteSearch(
         parent=visit.name,
         group=visit.text("group") or None,
@@ -30,6 +28,9 @@ async def lite_topics(visit: Visit) -> Response:
         largest=shown == "largest",
     )
     try:
+        groups = (await visit.cluster.admin.lite.page(visit.name, count=0)).groups
+        visit.choices["group"] = groups
+        _check(search, groups)
         page = await search_lite_topics(visit.cluster, search)
     except BrokerRefused as refusal:  # the topic is no parent, or the group is not bound to it
         if refusal.code == ResponseCode.INVALID_PARAMETER:
@@ -44,3 +45,12 @@ async def lite_topics(visit: Visit) -> Response:
         state_text=state_text,
         state_level=state_level,
     )
+
+
+def _check(search: LiteSearch, groups: list[str]) -> None:
+    """Raise `BadRequest` if the choices of the form do not go together."""
+    if search.largest and search.contains:
+        raise BadRequest("the largest backlogs cannot be filtered by name", "choose another list")
+    if (search.largest or search.unread_only) and search.group is None and len(groups) != 1:
+        advice = "choose a group" if groups else "create a group"
+        raise BadRequest("a search by backlog needs a group, since each has its own", advice)

@@ -55,10 +55,10 @@ async def browse(visit: Visit) -> Response:
         return RedirectResponse(link("message", id=message_id, topic=visit.name), 303)
     try:
         select = _select(visit)
-        since_ms = visit.since_ms()
-        until_ms = visit.time_ms("until", is_end=True)
-    except (BadRequest, ValueError) as error:  # shown beside the form, which keeps what was typed
-        return visit.render("messages", 400, rows=[], feed=None, problem=str(error))
+    except ValueError as error:
+        raise BadRequest(str(error)) from error
+    since_ms = visit.since_ms()
+    until_ms = visit.time_ms("until", is_end=True)
     await visit.read_bodies()
     if not visit.text("key"):
         return await _scan(visit, select, since_ms, until_ms)
@@ -70,13 +70,13 @@ async def browse(visit: Visit) -> Response:
         query = by_key(visit.name, visit.text("key"), brokers={name: address})
         rows += [row for one in await visit.part(name, query) or () if (row := select(one, name))]
     rows.sort(key=lambda row: -row.stored_ms)
-    return visit.render("messages", rows=rows, feed=None, problem="")
+    return visit.render("messages", rows=rows, feed=None)
 
 
 def _select(visit: Visit) -> Select:
     """The filter of the form. Raises `ValueError` for invalid SQL or an illegal lite topic."""
     tag = visit.text("tag")
-    part = visit.raw("text").encode()
+    part = visit.raw("text")
     expression = visit.text("sql")
     selector = compile_sql(sql(expression).expression) if expression else None
     in_lite_topic = _select_lite_topic(visit) if visit.text("lite") else None
@@ -86,7 +86,7 @@ def _select(visit: Visit) -> Select:
             tag in {"", message.tags}
             and (in_lite_topic is None or in_lite_topic(message))
             and (selector is None or selector.matches(format_properties(message.properties)))
-            and (not part or part in bodies.unpack(message)[0])
+            and (not part or bodies.contains(bodies.unpack(message)[0], part))
         )
         return row_of(message, broker) if is_wanted else None
 
@@ -124,7 +124,8 @@ async def _scan(
     the present end of each queue, so the next step shows only what has arrived since.
 
     In `feed`, `next` is that link, and `auto_ms` is how long the page waits before it follows the
-    link by itself. With None, it waits for the visitor.
+    link by itself. With None, it waits for the visitor. `skipped` links to the new messages that a
+    live step has left out.
     """
     admin = visit.cluster.admin
     is_live = bool(visit.text("live"))
@@ -160,18 +161,20 @@ async def _scan(
     read = read_before + scan.read
     found += len(rows)
     feed = {"is_search": is_search, "read": read, "left": scan.left, "next": "", "auto_ms": None}
+    left = write_ranges({queue: rest for queue, rest in scan.ranges.items() if rest})
     if is_live:
+        # A broker that has failed keeps its offsets, so that its messages come when it is back.
         ends = {queue: range(now.stop, LATEST_MS) for queue, now in stored.items()}
-        feed |= {"next": visit.here(at=write_ranges(given | ends)), "auto_ms": LIVE_MS}
-        feed["left"] = scan.left if given else 0
+        failed = {queue: at for queue, at in given.items() if queue.broker_name in scan.problems}
+        feed |= {"next": visit.here(at=write_ranges(given | ends | failed)), "auto_ms": LIVE_MS}
+        feed["skipped"] = visit.here(live=None, at=left) if given and scan.left else ""
     elif scan.left:
         # The page fetches the next step by itself, but asks after each SEARCHED_MAX messages.
         must_ask = read // SEARCHED_MAX > read_before // SEARCHED_MAX
         goes_on = found < ROWS_MAX and not must_ask
-        left = write_ranges({queue: rest for queue, rest in scan.ranges.items() if rest})
         feed["next"] = visit.here(at=left, read=read, found=found if goes_on else None)
         feed["auto_ms"] = 0 if goes_on else None
-    return visit.render("messages", rows=rows, feed=feed, problem="")
+    return visit.render("messages", rows=rows, feed=feed)
 
 
 async def _fetch_stored_ranges(visit: Visit, addresses: dict[str, str]) -> Ranges:
@@ -233,10 +236,8 @@ async def story(visit: Visit) -> Response:
         if topic := visit.text("topic") or None:
             return RedirectResponse(link("topics", topic, "messages", key=visit.text("key")), 303)
         if key := visit.text("key"):
-            return visit.render(
-                "find_message", 400, failure=Failure(f"give the topic of key {key}")
-            )
-        return visit.render("find_message", failure=None)
+            raise BadRequest(f"give the topic of key {key}")
+        return visit.render("find_message")
     await visit.read_bodies()
     cluster = visit.cluster
     target = visit.target
@@ -254,7 +255,7 @@ async def story(visit: Visit) -> Response:
         # which is then shown alone. Without that either, the search form shows the failure.
         if way is None:
             del visit.missing["its story"]
-            return visit.render("find_message", 404, failure=failure)
+            raise NotFound(failure.message, failure.advice) from failure
     return visit.render(
         "message",
         message=message,

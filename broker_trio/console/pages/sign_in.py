@@ -1,7 +1,5 @@
 """The console's pages for signing in with an account of the cluster, and for signing out."""
 
-from hmac import compare_digest
-
 import structlog
 import trio
 from starlette.responses import RedirectResponse, Response
@@ -61,8 +59,10 @@ async def _problem(visit: Visit, user: str, secret: Secret) -> str:
 
 
 async def sign_out(visit: Visit) -> Response:
-    if not compare_digest(visit.raw("token").encode(), visit.session.token.encode()):
-        return RedirectResponse("/", 303)
+    """End the cookie's session, also from a tab whose token is that of an earlier session.
+
+    Another site cannot sign a visitor out, because `Front` refuses its forms.
+    """
     visit.console.sessions.end(visit.session)
     redirect = RedirectResponse("/sign-in", 303)
     redirect.delete_cookie(visit.console.cookie, secure=visit.console.config.tls.is_on)

@@ -11,6 +11,7 @@ from broker_trio.client.errors import NotAllowed
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.visit import Visit
 from broker_trio.model.lite import is_lite_parent
+from broker_trio.model.plurals import counted
 from broker_trio.model.settings.placement import retention_text
 from broker_trio.ops.views.overview import topic_rows
 from broker_trio.ops.views.topics import (
@@ -27,6 +28,7 @@ GROUPS_A_PAGE: Final = 20  # each takes a request
 async def topic_list(visit: Visit) -> Response:
     found = await topic_rows(visit.cluster, system=bool(visit.text("system")))
     visit.missing |= found.problems
+    await visit.note_hidden("the topics")
     rows = [row for row in found.rows if visit.matches(row.name)]
     if visit.text("sort") in {"queues", "messages", "in_per_s"}:
         rows.sort(key=attrgetter(visit.text("sort")), reverse=True)
@@ -43,6 +45,8 @@ async def topic(visit: Visit) -> Response:
     groups = visit.paged(readers, GROUPS_A_PAGE, "groups")
     lags = await ask_each({g: g for g in groups.rows}, lambda group: admin.offsets.lag(group, name))
     refused = {group for group, why in lags.problems.items() if isinstance(why, NotAllowed)}
+    if refused:
+        visit.hidden.append(f"{counted(len(refused), 'group')} that your account may not inspect")
     settings = await visit.part("settings", read_settings(admin, name))
     configs, retentions = settings or ({}, {})
     return visit.render(

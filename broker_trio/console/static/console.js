@@ -1,5 +1,6 @@
 // Follows the link in #feed in place: for live messages, a search's next step, and "Load more".
 // Without this script the same link is an ordinary one. "/" goes to the search box.
+// A form that is too large is not sent.
 "use strict";
 
 const LIVE_ROWS_MAX = 200;
@@ -38,13 +39,17 @@ function show(page) {
   const rows = byId("rows");
   const fresh = [...page.getElementById("rows").children];
   const hadFocus = byId("feed").contains(document.activeElement);
-  if ("live" in byId("feed").dataset) {
+  const isLive = "live" in byId("feed").dataset;
+  if (isLive) {
     rows.prepend(...fresh);
     while (rows.children.length > LIVE_ROWS_MAX) rows.lastElementChild.remove();
   } else {
     rows.append(...fresh);
   }
-  for (const id of ["feed", "missing"]) byId(id).replaceChildren(...page.getElementById(id).childNodes);
+  byId("feed").replaceChildren(...page.getElementById("feed").childNodes);
+  // What an earlier step of a search has missed is still missing.
+  const missing = page.getElementById("missing");
+  if (isLive || missing.children.length) byId("missing").replaceChildren(...missing.childNodes);
   if (hadFocus) fresh[0]?.querySelector("a").focus();
   schedule();
 }
@@ -59,6 +64,18 @@ document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.target.matches("input, textarea, select") || !byId("search")) return;
   event.preventDefault();
   byId("search").focus();
+});
+// The console would refuse a larger form unread, so what was typed would be lost.
+document.addEventListener("submit", (event) => {
+  const size = new URLSearchParams(new FormData(event.target)).toString().length;
+  const limit = Number(document.body.dataset.formBytesMax);
+  byId("too-large")?.remove();
+  if (size <= limit) return;
+  event.preventDefault();
+  const note = Object.assign(document.createElement("p"), { id: "too-large", className: "note fail", role: "alert" });
+  note.textContent = `This form has ${size} bytes when it is encoded, and may have ${limit}. The command line takes larger messages.`;
+  event.target.before(note);
+  note.scrollIntoView();
 });
 document.addEventListener("visibilitychange", schedule);
 if (byId("pause")) {

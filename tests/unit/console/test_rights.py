@@ -79,6 +79,40 @@ async def test_topic_page_counts_the_groups_of_other_accounts(web, cluster):
     assert "audit" not in text
 
 
+@pytest.mark.medium
+async def test_right_on_a_group_shows_none_of_its_topics(web, cluster, mq):
+    offset_id = await consumed_by_two_groups(cluster)
+    await cluster.kill_off("billing", offset_id)
+    await cluster.send("orders", b"waits")
+    await web.sign_in(ACCOUNTS["group"])
+
+    async def check_pages():
+        for path in ("/groups/billing", "/groups", "/dead-letters", "/search?q=bill"):
+            response = await web.get(path)
+            assert ("billing" in response.text, "orders" in response.html) == (True, False), path
+            assert "1 topic that your account may not inspect" in response.text
+
+    await check_pages()
+    assert "nobody online" in (await web.get("/groups/billing")).text
+    assert "billing" not in (await web.get("/groups?q=ord")).text
+    async with mq.subscribe("orders", group="billing"):
+        await check_pages()
+        await web.sign_in(SHOP)
+        assert "orders broker-a queue 0" in (await web.get("/groups/billing")).text
+
+
+async def test_list_is_not_called_empty_for_an_account_that_sees_only_a_part(web, cluster, mq):
+    await consumed_by_two_groups(cluster)
+    await web.sign_in(ACCOUNTS["topic"])
+    for path in ("/groups", "/dead-letters"):
+        assert "Nothing that your account may see" in (await web.get(path)).text
+    await web.sign_in(ACCOUNTS["cluster"])
+    async with mq.subscribe("orders", group="billing"):
+        text = (await web.get("/clients?q=billing")).text
+    assert "Not shown: the consumers of groups" in text
+    assert "Nothing that your account may see matches “billing”" in text
+
+
 async def test_message_is_shown_when_its_story_cannot_be_read(web, cluster, monkeypatch):
     async def fail(_topics, _topic):
         raise ClientError("no groups now")

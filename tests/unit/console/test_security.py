@@ -115,8 +115,19 @@ async def test_session_ends_with_its_account(web, mq, change):
 async def test_sign_out_invalidates_the_cookie(web):
     await web.sign_in(SHOP)
     cookie = web.cookie
-    assert (await web.get("/sign-out", {"token": "wrong"})).path == "/"
-    await web.get("/sign-out", {"token": await web.token()})
+    assert (await web.get("/sign-out", {}, sec_fetch_site="same-site")).status == 403
+    assert (await web.get("/topics", follow=False)).status == 200
+    await web.get("/sign-out", {})
+    assert (await web.get("/topics", follow=False, cookie=cookie)).status == 303
+
+
+@secured
+async def test_sign_out_works_in_a_tab_from_before_a_new_sign_in(web):
+    await web.sign_in(SHOP)
+    old_tab = {"token": await web.token()}
+    await web.sign_in(ADMIN)
+    cookie = web.cookie
+    assert (await web.get("/sign-out", old_tab)).path == "/sign-in"
     assert (await web.get("/topics", follow=False, cookie=cookie)).status == 303
 
 

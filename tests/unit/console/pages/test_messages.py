@@ -1,5 +1,6 @@
 """Browsing, following and searching messages, and bodies of any content."""
 
+import json
 import tracemalloc
 import zlib
 from datetime import UTC, datetime
@@ -104,7 +105,30 @@ async def test_following_shows_only_new_messages_and_counts_those_it_skips(web, 
     assert [numbers(one) for one in (first, quiet, second)] == [[1, 0], [], [2]]
     for _ in range(28):
         await cluster.send("orders", b"m3")
-    assert "3 messages skipped to keep up" in (await web.get(second.next)).text
+    third = await web.get(second.next)
+    (skipped,) = third.all(r'<li class="gap">3 messages skipped to keep up. <a href="([^"]*)"')
+    assert numbers(await web.get(skipped)) == [3, 3, 3]
+
+
+async def test_search_finds_a_text_that_json_has_escaped(web, cluster):
+    await cluster.topic("orders")
+    await cluster.send("orders", json.dumps({"name": "Jürgen"}).encode())
+    assert len((await web.get(f"{BROWSE}?text=J%C3%BCrgen")).previews) == 1
+
+
+@pytest.mark.parametrize(
+    ("body", "text", "is_found"),
+    [
+        (rb'{"a": "J\u00FCrgen \ud83d\ude00"}', '"a": "Jürgen 😀"', True),
+        (rb'{"a": "\u003ca\/\"b\""}', '<a/"b"', True),
+        (rb'["C:\\", "\u00fc"]', 'C:\\", "ü', True),
+        (rb'["\u00fc"]', r"\u00fc", True),
+        (rb'["\\u00fc"]', "ü", False),
+        (b"\xff\\q", "ü", False),
+    ],
+)
+def test_body_contains_what_its_escapes_mean(body, text, is_found):
+    assert bodies.contains(body, text) == is_found
 
 
 async def test_story_goes_from_the_producer_to_each_group(web, cluster, rocketmq):

@@ -16,6 +16,7 @@ from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
 from broker_trio.ops.views import overview
 from broker_trio.ops.views.clients import members_of
+from tests.unit.console.pages.dead_letters import dead_letters
 from tests.unit.console.served import served
 from tests.unit.ops.drill.drills import Made
 from tests.waiting import until
@@ -31,7 +32,9 @@ EMPTY = {
     "/groups": "broker-trio consume TOPIC",
     "/dead-letters": "No dead letters",
     "/timers": "broker-trio produce TOPIC --delay",
+    "/timers?key=x": "Nothing matches “x” Show all",
     "/transactions": "No transaction is open",
+    "/transactions?group=x": "Nothing matches “x” Show all",
     "/clients": "Give producers and consumers these nameservers",
     "/accounts": "broker-trio up --secure",
     "/drills": "Set drills in the console's settings",
@@ -108,6 +111,15 @@ async def test_pages_show_topics_groups_and_dead_letters(web, cluster):
     assert "Groups that need attention" in text
     assert "checks passed" in text
     assert "billing" in (await web.get("/search?q=BILL")).text
+
+
+async def test_every_cause_of_dead_letters_can_be_reached(web, cluster):
+    causes = [f"no price for {first}{second}" for first in "wxyz" for second in "stuvwxyz"][:31]
+    await dead_letters(cluster, causes)
+    first = await web.get("/dead-letters/billing")
+    assert "1 to 20 of 31" in first.text
+    pages = (first, await web.get(first.next))
+    assert sorted(one for each in pages for one in each.all("<tr><td>(.*?)</td>")) == causes
 
 
 async def test_group_page_shows_the_diagnosis_and_who_holds_which_queue(web, cluster, mq):
