@@ -15,6 +15,7 @@ from typing import Any, Final, Literal, final
 import structlog
 import trio
 
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.routes.calls import warn_of_one_copy
 from broker_trio.console.sessions import ConsoleSession
 from broker_trio.ops.errors import Failure, OutcomeUnknown
@@ -89,8 +90,12 @@ async def _run(change: PlannedChange, user: str, peer: str) -> None:
     warnings: set[str] = set()
     warn_of_one_copy.set(warnings.add)
     try:
-        with change.scope:
+        # The task has inherited the block of the request that began it, whose page is gone.
+        with change.scope, allow_partial() as omissions:
             await change.apply(change)
+            if omissions.is_failure:
+                lacks = "; ".join(one.text for one in omissions)
+                raise Failure(f"the action is incomplete: {lacks}")  # noqa: TRY301
             change.state = "done"
     except Failure as failure:
         change.state = "failed"

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple
 
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.console.render import number
 from broker_trio.console.visit import Visit
 from broker_trio.ops.text import now_ms, time_text
@@ -105,13 +106,14 @@ async def draw_charts(visit: Visit, kind: Subject, name: str = "") -> HourCharts
         lay_out("Lag", [WAITING], history.minutes, LAG_TOP_MIN),
     ]
     lacks = sorted({broker for minute in recorded for broker in minute.lacks})
-    servers = await read_timelines(
-        visit.cluster,
-        now_ms() - MINUTES * 60_000,
-        info=visit.info,
-        within_s=EVENTS_WAIT_S,
-        look_back_ms=0,
-    )
+    with allow_partial():  # Only the dots would lack something, and their caption says so.
+        servers = await read_timelines(
+            visit.cluster,
+            now_ms() - MINUTES * 60_000,
+            info=visit.info,
+            within_s=EVENTS_WAIT_S,
+            look_back_ms=0,
+        )
     rows = [row for row in merge_timelines(servers) if _concerns(row, kind, name)]
     marks = place_marks(rows, end_ms=now_ms())
     return HourCharts(charts, lacks, history.problems, marks, list(list_gaps(servers)))

@@ -12,6 +12,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Route
 
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.errors import AccessRefused, InvalidArgument, NoRoute, NotSignedIn
 from broker_trio.console.front import FORM_BYTES_MAX, FORM_S_MAX, Front
@@ -128,8 +129,11 @@ def _route(console: Console, key: str, page: PageHandler) -> Route:
     method, path = key.split()
 
     async def endpoint(request: Request) -> Response:
-        visit = Visit(console, request)
-        if request.state.form is None:
+        with allow_partial() as omissions:
+            return await respond(Visit(console, request, omissions))
+
+    async def respond(visit: Visit) -> Response:
+        if visit.request.state.form is None:
             text = f"a form may have {FORM_BYTES_MAX} bytes once encoded, and take {FORM_S_MAX:g} s"
             too_large = FormTooLarge(text, "the command line takes larger messages")
             return _render_failure(visit, key, too_large)

@@ -17,7 +17,8 @@ from starlette.responses import HTMLResponse
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.messages import LATEST_MS
-from broker_trio.client.admin.problems import reasons
+from broker_trio.client.admin.partial import Omissions, report_limit, report_problems
+from broker_trio.client.admin.problems import BrokerAbsent
 from broker_trio.client.errors import ClientError, NotSignedIn, RemoteProtocolError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers, readable_address
@@ -42,6 +43,7 @@ PAGES_AT_ONCE_MAX: Final = 8
 # Requests that may hold message bodies at once. Each body may take several times 4 MiB.
 READERS_MAX: Final = 1
 GONE_MS_MAX: Final = 86_400_000  # a broker that has been gone for longer was probably removed
+NO_MASTER: Final = "it has no master, so it accepts no messages and no changes"
 
 T = TypeVar("T")
 
@@ -115,18 +117,16 @@ class Console:
             yield Cluster(calls, nameservers)
             self._last_responder = nameservers.answered
 
-    def missing_brokers(self, info: ClusterInfo) -> dict[str, str]:
-        """The brokers without a master, and those that have gone: nameservers forget them."""
+    def list_departed(self, info: ClusterInfo) -> dict[str, str]:
+        """The brokers that an earlier page has seen and that are gone, each with a description."""
         table = info.broker_addr_table
         now = now_ms()
         kept = {name: at for name, at in self._seen_ms.items() if now - at < GONE_MS_MAX}
         self._seen_ms = kept | dict.fromkeys(table, now)
         return {
-            name: "it has no master, so it accepts no messages and no changes"
-            if name in table
-            else f"it is not registered, last seen at {time_text(seen_ms, 'seconds')}"
+            name: f"it is not registered, last seen at {time_text(seen_ms, 'seconds')}"
             for name, seen_ms in sorted(self._seen_ms.items())
-            if name not in table or not table[name].master
+            if name not in table
         }
 
 
@@ -144,14 +144,15 @@ class Paged(NamedTuple, Generic[T]):
 class Visit:
     """One request, and what the frame of its page (templates/base.html) says of its gaps.
 
-    `missing` names what the page lacks, with the reason. `hidden` describes what the account may
-    not see. `choices` has the options of the page's form, which an error page shows too.
+    A page runs in the `allow_partial` block of `omissions`, so its frame names whatever the page
+    or the admin client has reported (client/admin/partial.py). `hidden` describes what the
+    account's rights filter out. `choices` has the options of the page's form, for an error page.
     """
 
     cluster: Cluster
     info: ClusterInfo
 
-    def __init__(self, console: Console, request: Request) -> None:
+    def __init__(self, console: Console, request: Request, omissions: Omissions) -> None:
         self.console = console
         self.request = request
         cookie = request.cookies.get(console.cookie, "")
@@ -159,7 +160,7 @@ class Visit:
         self.session = self.is_in or ConsoleSession()
         self.target = console.target_of(self.session)
         self.peer = request.client.host if request.client else "unknown"
-        self.missing: dict[str, str] = {}
+        self._omissions = omissions
         self.hidden: list[str] = []
         self.choices: dict[str, Sequence[str]] = {}
         self.cluster_name = ""
@@ -167,11 +168,16 @@ class Visit:
         form = request.state.form or {}
         self._values = form if request.method == "POST" else request.query_params
 
-    async def enter(self, cluster: Cluster) -> bool:
-        """Connect to the cluster. False if it does not accept the session's account.
+    @property
+    def missing(self) -> dict[str, str]:
+        """What the page lacks so far, each with the first reason."""
+        found: dict[str, str] = {}
+        for omission in self._omissions:
+            found.setdefault(omission.subject, omission.reason)
+        return found
 
-        Every broker is tried here, because some lists leave a silent one out without saying so.
-        """
+    async def enter(self, cluster: Cluster) -> bool:
+        """Connect to the cluster. False if it does not accept the session's account."""
         self.cluster = cluster
         try:
             self.info = await cluster.nameservers.cluster_info()
@@ -183,12 +189,28 @@ class Visit:
         except NotSignedIn:
             return False
         self.cluster_name = ", ".join(sorted(self.info.cluster_addr_table))
+        await self._report_missing_brokers()
+        return True
+
+    async def _report_missing_brokers(self) -> None:
+        """Try every broker, so that a page waits only once for a silent one, and names it."""
         table = self.info.broker_addr_table
-        calls = cluster.calls
+        calls = self.cluster.calls
         addresses = {name: at for name in table if (at := readable_address(table[name]))}
         reached = await ask_each(addresses, lambda address: calls.reach(address, calls.timeout_s))
-        self.missing = self.console.missing_brokers(self.info) | reasons(reached.problems)
-        return True
+        report_problems(reached.problems)
+        report_problems({name: NO_MASTER for name in table if not table[name].master})
+        absent = await self.cluster.admin.brokers.absent(self.info)
+        report_problems({name: BrokerAbsent(name) for name in absent})
+        departed = self.console.list_departed(self.info)
+        if departed and not await self._do_nameservers_remember():
+            report_problems(departed)
+
+    async def _do_nameservers_remember(self) -> bool:
+        """Whether the nameservers know absent brokers, which Apache's and 0.13.0's do not."""
+        clusters = {name: name for name in self.info.cluster_addr_table}
+        routes = await ask_each(clusters, self.cluster.nameservers.route)
+        return any(route.key_queues for route in routes.answers.values())
 
     async def may_inspect_cluster(self) -> bool:
         """Whether the account has the right Get on the cluster."""
@@ -219,13 +241,13 @@ class Visit:
         return (await self.cluster.admin.accounts.test(self.session.user, "Get", resource)).allowed
 
     async def part(self, name: str, work: Awaitable[T]) -> T | None:
-        """Await one part of a page. If it fails, note why in `missing` and return None."""
+        """Await one part of a page. If it fails, report why and return None."""
         try:
             return await work
         except (ClientError, RemoteProtocolError) as error:
-            self.missing[name] = str(error)
+            report_problems({name: error})
         except Failure as failure:
-            self.missing[name] = failure.message
+            report_problems({name: failure.message})
         return None
 
     async def read_bodies(self) -> None:
@@ -273,7 +295,7 @@ class Visit:
         """The parameter `since`. The page explains why a time in the future shows nothing."""
         since_ms = self.time_ms("since")
         if future := describe_future(since_ms or 0, now_ms()):
-            self.missing["since"] = future
+            report_limit("since", future)
         return since_ms
 
     def paged(self, rows: Sequence[T], size: int = ROWS_A_PAGE, name: str = "page") -> Paged[T]:

@@ -8,6 +8,7 @@ from starlette.responses import Response
 from broker_trio.client.admin.integrity.damage import describe_damage
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView, kept_of, label
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.admin.statistics import Summary
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.groups import ranked
@@ -76,7 +77,7 @@ async def picture(visit: Visit) -> Response:
     seen = checkup.seen
     topics = await visit.part("topics", topic_rows(cluster))
     groups = await visit.part("groups", group_rows(cluster))
-    visit.missing |= topics.problems if topics else {}
+    report_problems(topics.problems if topics else {})
     cards = down | {view.broker_name: _card(seen, view) for view in seen.pairs}
     failovers = [row for view in seen.pairs for row in _failovers(view)]
     lines = lines_of(checkup.findings, show_all=False, located=checkup.located)

@@ -11,6 +11,7 @@ import msgspec
 import trio
 from starlette.responses import HTMLResponse, Response
 
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.console.visit import Forbidden, NotFound, Visit
 from broker_trio.ops.drill.catalogue import BY_NAME
 from broker_trio.ops.drill.wording import seconds_text
@@ -95,7 +96,7 @@ async def drill_list(visit: Visit) -> Response:
             content = (runs[name] / "report.json").read_bytes()
             reports[name] = msgspec.json.decode(content, type=ListedDrill)
         except (OSError, ValueError, msgspec.DecodeError) as error:
-            visit.missing[name] = f"its report.json cannot be read: {error}"
+            report_problems({name: f"its report.json cannot be read: {error}"})
     return visit.render("drills", names=names, reports=reports)
 
 

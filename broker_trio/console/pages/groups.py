@@ -13,6 +13,8 @@ from starlette.responses import Response
 
 from broker_trio.client.admin.dead_letters import cause_of, origin_topic, with_original_time
 from broker_trio.client.admin.dead_queue import DeadQueue
+from broker_trio.client.admin.partial import report_limit, report_problems
+from broker_trio.client.admin.problems import listed
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.balance import draw_balance
 from broker_trio.console.scan import MessageRow, TopicScan, row_of
@@ -24,6 +26,7 @@ from broker_trio.model.plurals import counted
 from broker_trio.ops.actions.dead_letters import LetterFilter, export_letters
 from broker_trio.ops.diagnosis.causes import Diagnosis, GroupCause
 from broker_trio.ops.diagnosis.diagnose import diagnose
+from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.balances import shown_balances
 from broker_trio.ops.views.groups import lag_to_json
 from broker_trio.ops.views.overview import group_rows
@@ -85,7 +88,7 @@ def _status(row: GroupRow) -> tuple[str, str]:
 async def read_groups(visit: Visit) -> list[GroupRow]:
     """The groups that the account may inspect, each with the topics that it may inspect."""
     found = await group_rows(visit.cluster)
-    visit.missing |= found.problems
+    report_problems(found.problems)
     await visit.note_hidden("the groups")
     hidden = await _hide_topics(visit, (topic for row in found.rows for topic in row.topics))
     return [
@@ -113,7 +116,7 @@ async def group(visit: Visit) -> Response:
     name = visit.name
     diagnosis = await diagnose(cluster, visit.target, name, observe_s=0)
     lag = await cluster.admin.offsets.lag(name)
-    visit.missing |= lag.problems
+    report_problems(lag.problems)
     tree = lag_to_json({name: lag})["groups"][0]
     online = await visit.part("members", cluster.admin.connections.consumers(name))
     subscriptions = online.subscriptions if online else {}
@@ -175,6 +178,10 @@ async def dead_letters(visit: Visit) -> Response:
     causes = None
     with trio.move_on_after(COUNT_S_MAX):
         causes = await admin.dead_letters.count(dead._replace(queues=newest), "cause")
+    if causes and any(
+        new.place > one.first_waiting for new, one in zip(newest, dead.queues, strict=True)
+    ):
+        report_limit("causes", f"only the newest {COUNTED_MAX:,} letters of a broker are counted")
     queues = {(one.queue.broker_name, one.queue.queue_id): one for one in dead.queues}
 
     def select(letter: MessageExt, broker: str) -> MessageRow | None:
@@ -191,7 +198,7 @@ async def dead_letters(visit: Visit) -> Response:
         newest_first=True,
     )
     rows = await scan.step(DEAD_LETTERS_MAX, is_timed=False)
-    visit.missing |= {**dead.problems, **scan.problems}
+    report_problems({**dead.problems, **scan.problems})
     return visit.render(
         "dead_letters",
         dead=dead,
@@ -212,9 +219,10 @@ async def export_dead_letters(visit: Visit) -> Response:
     options = [f"--cause={wanted.cause}"] if wanted.cause else []
     options += [f"--exact-cause={wanted.exact_cause}"] if wanted.exact_cause else []
     options += [f"--id={one}" for one in wanted.ids]
+    command = visit.command(shlex.join(["broker-trio", "dlq", "export", name, *options]))
     too_many = BadRequest(
         f"the console exports at most {bytes_text(EXPORT_BYTES_MAX)}, within {EXPORT_S_MAX:g} s",
-        visit.command(shlex.join(["broker-trio", "dlq", "export", name, *options])),
+        command,
     )
     lines = bytearray()
 
@@ -223,11 +231,22 @@ async def export_dead_letters(visit: Visit) -> Response:
         if len(lines) > EXPORT_BYTES_MAX:
             raise too_many
 
+    # Before the export too, since a silent broker would use up its time.
+    report_problems((await visit.cluster.admin.dead_letters.of(name)).problems)
+    _refuse_partial_file(visit, command)
     await visit.read_bodies()
     with trio.move_on_after(EXPORT_S_MAX) as reading:
         await export_letters(visit.cluster, name, wanted, write)
     if reading.cancelled_caught:
         raise too_many
+    _refuse_partial_file(visit, command)
     file_name = f"dead-letters-{re.sub(r'[^A-Za-z0-9_-]', '_', name)}.jsonl"
     headers = {"content-disposition": f'attachment; filename="{file_name}"'}
     return Response(bytes(lines), headers=headers, media_type="application/jsonl")
+
+
+def _refuse_partial_file(visit: Visit, command: str) -> None:
+    """Raise `Failure` if anything is missing: a file has no frame that could say so."""
+    if visit.missing:
+        text = f"nothing is exported, because the file would lack {listed(visit.missing)}"
+        raise Failure(f"{text}; this command exports the rest", command)

@@ -5,6 +5,7 @@ A parent can have millions of lite topics, so the list is paged and can be searc
 
 from starlette.responses import Response
 
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.console.visit import ROWS_A_PAGE, BadRequest, NotFound, Visit
 from broker_trio.model.codes import ResponseCode
@@ -38,7 +39,7 @@ async def lite_topics(visit: Visit) -> Response:
         if refusal.code == ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST:
             raise NotFound(refusal.remark) from refusal
         raise
-    visit.missing |= page.problems
+    report_problems(page.problems)
     return visit.render(
         "lite_topics",
         page=page,

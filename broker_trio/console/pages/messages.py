@@ -13,6 +13,7 @@ from starlette.responses import RedirectResponse, Response
 
 from broker_trio.client.admin.lite.messages import LiteTopicReader
 from broker_trio.client.admin.messages import LATEST_MS
+from broker_trio.client.admin.partial import allow_partial, report, report_limit, report_problems
 from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.consume.sql_filter import sql
 from broker_trio.client.errors import BrokerRefused
@@ -155,9 +156,9 @@ async def _scan(
     read_before = visit.integer("read") or 0
     found = visit.integer("found", 0, ROWS_MAX - 1) or 0
     rows = await scan.step(ROWS_MAX - found, is_timed=is_search)
-    visit.missing |= scan.problems
+    report_problems(scan.problems)
     if lite is not None and lite.damaged:
-        visit.missing["messages"] = f"{lite.damaged} are damaged"
+        report_problems({"messages": f"{lite.damaged} are damaged"})
     read = read_before + scan.read
     found += len(rows)
     feed = {"is_search": is_search, "read": read, "left": scan.left, "next": "", "auto_ms": None}
@@ -181,7 +182,7 @@ async def _fetch_stored_ranges(visit: Visit, addresses: dict[str, str]) -> Range
     """The offsets that the chosen queues hold now."""
     state = await visit.cluster.admin.topics.state(visit.name)
     queue_id = visit.integer("queue")
-    visit.missing |= state.problems
+    report_problems(state.problems)
     chosen = [
         (queue, range(each.min_offset, each.max_offset))
         for queue, each in state.queues.items()
@@ -191,19 +192,19 @@ async def _fetch_stored_ranges(visit: Visit, addresses: dict[str, str]) -> Range
     ]
     if len(chosen) > QUEUES_MAX:
         text = f"only {QUEUES_MAX} of {len(chosen)} are read at a time; choose a queue"
-        visit.missing["queues"] = text
+        report_limit("queues", text)
     return dict(chosen[:QUEUES_MAX])
 
 
 async def _fetch_lite_ranges(visit: Visit, lite: LiteTopicReader) -> Ranges:
     asked = await lite.find_stored()
     try:
-        stored = asked.some()
+        stored = asked.answers or asked.all()
     except BrokerRefused as refusal:
         if refusal.code == ResponseCode.INVALID_PARAMETER:  # the topic is no parent
             raise BadRequest(refusal.remark) from refusal
         raise
-    visit.missing |= {queue.broker_name: str(why) for queue, why in asked.problems.items()}
+    report_problems({queue.broker_name: str(why) for queue, why in asked.problems.items()})
     broker = visit.text("broker")
     return {queue: now for queue, now in stored.items() if broker in {"", queue.broker_name}}
 
@@ -243,7 +244,8 @@ async def story(visit: Visit) -> Response:
     target = visit.target
     message_id, topic = await _identify(visit)
     tracking = way_of(cluster, target, message_id, topic, groups_max=TRACKED_GROUPS_MAX)
-    way = await visit.part("its story", tracking)  # the trace and the states; None after a failure
+    with allow_partial() as story_lacks:  # which matters only if the message or a trace is found
+        way = await visit.part("its story", tracking)  # the trace and the states, or None
     message = None
     # A producer's id is looked up within a topic. If none was given, the trace names it.
     if way and not topic and not await _is_offset_id(visit, message_id):
@@ -254,8 +256,8 @@ async def story(visit: Visit) -> Response:
         # No stored message was found. One that was deleted or rolled back may still have a trace,
         # which is then shown alone. Without that either, the search form shows the failure.
         if way is None:
-            del visit.missing["its story"]
             raise NotFound(failure.message, failure.advice) from failure
+    report(*story_lacks)
     return visit.render(
         "message",
         message=message,

@@ -7,6 +7,7 @@ from starlette.responses import Response
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.groups import readers_of
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.errors import NotAllowed
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.visit import Visit
@@ -27,7 +28,7 @@ GROUPS_A_PAGE: Final = 20  # each takes a request
 
 async def topic_list(visit: Visit) -> Response:
     found = await topic_rows(visit.cluster, system=bool(visit.text("system")))
-    visit.missing |= found.problems
+    report_problems(found.problems)
     await visit.note_hidden("the topics")
     rows = [row for row in found.rows if visit.matches(row.name)]
     if visit.text("sort") in {"queues", "messages", "in_per_s"}:
@@ -39,7 +40,7 @@ async def topic(visit: Visit) -> Response:
     admin = visit.cluster.admin
     name = visit.name
     state = await admin.topics.state(name)
-    visit.missing |= state.problems
+    report_problems(state.problems)
     tree = state_to_json(name, state)
     readers = readers_of(name, await visit.part("groups", admin.topics.groups_of(name)) or ())
     groups = visit.paged(readers, GROUPS_A_PAGE, "groups")
