@@ -200,8 +200,8 @@ class Visit:
         reached = await ask_each(addresses, lambda address: calls.reach(address, calls.timeout_s))
         report_problems(reached.problems)
         report_problems({name: NO_MASTER for name in table if not table[name].master})
-        absent = await self.cluster.admin.brokers.absent(self.info)
-        report_problems({name: BrokerAbsent(name) for name in absent})
+        absent = await self.part("absent brokers", self.cluster.admin.brokers.absent(self.info))
+        report_problems({name: BrokerAbsent(name) for name in absent or ()})
         departed = self.console.list_departed(self.info)
         if departed and not await self._do_nameservers_remember():
             report_problems(departed)

@@ -50,10 +50,6 @@ class RankedGroup(NamedTuple):
     level: str
     status: str
 
-    @property
-    def is_bad(self) -> bool:
-        return self.level in {"fail", "warn"}
-
 
 def ranked(rows: Iterable[GroupRow]) -> list[RankedGroup]:
     """Give each group a status, and sort the worst first."""

@@ -1,13 +1,10 @@
-"""The metrics and the console show what a third replica does."""
-
-from types import SimpleNamespace
+"""The metrics and `pair status` show what a third replica does."""
 
 import pytest
 import trio
 
 from broker_trio.broker.metrics.pair_samples import pair_samples
 from broker_trio.cli.pair.status import _row, failover_lines
-from broker_trio.console.pages.cluster import _card
 from broker_trio.metrics.collector import sample
 from tests.sim.damage.damage_steps import on_rig
 from tests.sim.failover.three_replicas import play
@@ -33,21 +30,6 @@ async def test_master_reports_whether_its_learner_could_step_in(rig):
     await rig.hosts.stop(learner, how="power")
     await trio.sleep(5)
     assert read_gauge(master) == [0]
-
-
-def test_console_has_a_box_for_a_learner_that_is_well_or_away():
-    async def list_boxes(run):
-        await trio.sleep(5)
-        card = _card(SimpleNamespace(brokers=[]), await run.base.operator.poll())
-        return card.level, [(box.role, box.level) for box in card.replicas]
-
-    async def script(run):
-        members = [("master", "ok"), ("slave", "ok")]
-        assert await list_boxes(run) == ("ok", [*members, ("learner", "ok")])
-        await run.kill(LEARNER)
-        assert await list_boxes(run) == ("warn", [*members, ("no response", "fail")])
-
-    play(script)
 
 
 def test_pair_status_shows_a_learner_as_no_fault_and_the_last_replica_as_automatic():

@@ -9,6 +9,7 @@ import re
 import shutil
 import signal
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
 
@@ -21,11 +22,14 @@ from broker_trio.client import blocking
 from broker_trio.ops.drill.page import page as report_page
 from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
+from broker_trio.testing import open_embedded
 from tests.unit.cli.up.real_up import running
+from tests.unit.client.admin.cluster import Running
 from tests.unit.ops.drill.drills import Made
 from tests.waiting import until, wait_for
 
-from .served import SHOP
+from .pages.transactions import give_up
+from .served import SHOP, served
 
 pytestmark = pytest.mark.slow
 
@@ -34,6 +38,8 @@ FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-backgro
          "--disable-component-update", "--disable-sync",
          "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]  # fmt: skip
 HOSTILE = "<img src=x onerror=alert(1)><script>alert(2)</script>"
+PATIENT = {"call_timeout_s": 60, "send_timeout_s": 120, "nameserver_timeout_s": 30}
+PHONE = {"width": 360, "height": 640}
 LOOKS = {"light": ("light", 1280), "dark": ("dark", 1280), "phone": ("light", 400)}
 
 
@@ -53,8 +59,7 @@ class Shop:
         self.filled, self.leaving = threading.Event(), threading.Event()
 
     def connect(self, **options):
-        patient = {"call_timeout_s": 60, "send_timeout_s": 120, "nameserver_timeout_s": 30}
-        return connect(self.ready["nameservers"], **self.ready["access"], **patient, **options)
+        return connect(self.ready["nameservers"], **self.ready["access"], **PATIENT, **options)
 
     async def consume(self, subscription):
         async for message in subscription:
@@ -290,6 +295,58 @@ def test_following_adds_messages_as_text_and_pauses(browser, page, shop):
     assert asked == []
 
 
+def test_following_keeps_a_row_for_what_it_has_skipped_after_a_pause(browser, page, shop):
+    with blocking.connect(shop.ready["nameservers"], **shop.ready["access"], **PATIENT) as mq:
+        mq.wait(mq.client.admin.topics.create, "bursts", {})
+        page.goto("/topics/bursts/messages?live=1")
+        page.get_by_role("button", name="Pause").click()
+        page.wait_for_function("() => loading === null")
+        mq.send_batch("bursts", ["early"] * 100)
+        page.get_by_role("button", name="Resume").click()
+        browser.expect(page.locator("#rows li")).to_have_count(26)
+        mq.send("bursts", "late")
+    browser.expect(page.locator("#rows li").first).to_contain_text("late")
+    browser.expect(page.locator("#rows .gap")).to_contain_text("75 messages skipped")
+    look_at(page, "live-skipped")
+
+
+def test_form_that_is_too_large_keeps_what_was_typed(browser, page):
+    page.goto("/actions/send?topic=orders")
+    page.get_by_label("Body").fill("{" * 45_000)
+    page.get_by_role("button", name="Show the plan").click()
+    browser.expect(page.get_by_role("alert")).to_contain_text("may have 131072")
+    assert len(page.get_by_label("Body").input_value()) == 45_000
+    look_at(page, "form-too-large")
+
+
+def is_on_screen(locator):
+    """Whether all of an element can be seen without scrolling."""
+    box, screen = locator.bounding_box(), locator.page.viewport_size
+    return (
+        box["x"] + box["width"] <= screen["width"] and box["y"] + box["height"] <= screen["height"]
+    )
+
+
+async def render_given_up_transaction():
+    """Only a broker in this process can be made to give a transaction up at once."""
+    async with open_embedded() as rocketmq, rocketmq.connect() as mq, served(rocketmq) as web:
+        cluster = Running(rocketmq, mq)
+        await cluster.topic("orders")
+        await give_up(cluster, "PAID", group="marketplace-checkout")
+        return (await web.get("/transactions")).html
+
+
+def test_commit_and_roll_back_are_on_a_phones_screen(page):
+    with ThreadPoolExecutor(1) as thread:
+        html = thread.submit(trio.run, render_given_up_transaction).result()
+    page.route("**/transactions", lambda route: route.fulfill(body=html, content_type="text/html"))
+    page.goto("/transactions")
+    look_at(page, "transactions-given-up")
+    page.set_viewport_size(PHONE)
+    for name in ("Commit", "Roll back"):
+        assert is_on_screen(page.get_by_role("link", name=name)), name
+
+
 def test_search_goes_on_by_itself_and_more_is_loaded_in_place(browser, page):
     page.goto("/topics/clicks/messages?text=coffee")
     browser.expect(page.locator("#feed")).to_contain_text("Searched 12,000 of 12,000")
@@ -309,8 +366,7 @@ def test_a_key_in_the_search_leads_to_its_message(browser, page):
 @contextmanager
 def consuming(shop, group, bodies, handler, **options):
     """Send the bodies to one queue of a new topic, which `group` consumes during the block."""
-    patient = {"call_timeout_s": 60, "send_timeout_s": 120, "nameserver_timeout_s": 30}
-    with blocking.connect(shop.ready["nameservers"], **shop.ready["access"], **patient) as mq:
+    with blocking.connect(shop.ready["nameservers"], **shop.ready["access"], **PATIENT) as mq:
         mq.wait(mq.client.admin.topics.create, group, {"read_queue_nums": 1, "write_queue_nums": 1})
         receipts = mq.send_batch(group, bodies, ordering_key="ada")
         with mq.subscribe(group, group=group, start="first", **options) as messages:
@@ -394,7 +450,42 @@ def test_cluster_page_shows_a_failover_and_the_missing_replica(page, shop):
         page.wait_for_timeout(500)
     text = page.inner_text("main")
     assert "broker-b/2 on 127.0.0.1 became the master" in text
-    assert f"no response\nbroker-a\n{master['address']}" in text
+    assert f"down\nbroker-a/1\n{master['address']}" in text
+    assert "Copies\n1 of 2\nMissing\nbroker-a/1 on 127.0.0.1" in text
+    assert "One copy at most" not in text
     assert page.locator(".chart").count() == 2
     assert "broker-a" not in page.locator(".chart rect").last.text_content()
     look_at(page, "cluster-failover")
+
+
+def test_first_page_names_the_dead_one_of_three_replicas(browser, tmp_path):
+    options = ("--secure", "--replicas", "3", "--nameservers", "3", "--restart-after", "86400")
+    with running(tmp_path, *options) as up, opened(browser, cluster := Shop(up)) as page:
+        card, verdict = page.locator(".broker"), page.locator("#verdict")
+
+        def shows(*texts):
+            page.goto("/")
+            return all(text in page.inner_text("main") for text in texts)
+
+        wait_for(lambda: shows("Healthy", "learner\nbroker-a/3"), "three replicas", 120)
+        assert card.locator(".node.ok").count() == 3, "a healthy learner is no warning"
+        look_at(page, "three-replicas")
+
+        master = next(one for one in cluster.ready["brokers"] if one["role"] == "master")
+        os.kill(master["pid"], signal.SIGKILL)
+        facts = {
+            "Master": "broker-a/2 on 127.0.0.1",
+            "Copies": "2 of 2",
+            "Missing": "broker-a/1 on 127.0.0.1",
+        }
+        lines = [f"{name}\n{value}" for name, value in facts.items()]
+        wait_for(lambda: shows(*lines, "Needs attention"), "the learner's step", 120)
+        assert card.locator(".node.fail").inner_text() == f"down\nbroker-a/1\n{master['address']}"
+        assert card.locator(".node.ok").count() == 2
+        assert "doctor --host" in verdict.locator(".command").inner_text()
+        for screen in ({"width": 1280, "height": 800}, PHONE):
+            page.set_viewport_size(screen)
+            assert is_on_screen(verdict)
+            for value in facts.values():
+                assert is_on_screen(card.locator("dd", has_text=value)), (screen, value)
+        look_at(page, "three-replicas-one-dead")

@@ -5,6 +5,7 @@ import json
 import pytest
 from structlog.testing import capture_logs
 
+from tests.unit.console.pages.transactions import give_up, send_half
 from tests.unit.console.served import ADMIN, command_at, typed
 
 pytestmark = pytest.mark.slow
@@ -25,20 +26,6 @@ OPERATOR = {
         {"topic": "orders", "actions": ["Update"]},
     ],
 }
-
-
-async def send_half(cluster, key, broker="broker-a"):
-    half = {"TRAN_MSG": "true", "PGROUP": "checkout"}
-    return await cluster.send("orders", key.encode(), broker=broker, sys_flag=4, uniq=key, **half)
-
-
-async def give_up(cluster, key, broker="broker-a"):
-    offset_id = await send_half(cluster, key, broker)
-    half = await cluster.admin.messages.by_id(offset_id)
-    parts = cluster.brokers[broker].parts
-    writer = parts.transactions.writer
-    writer.give_up(writer.table.by_offset[half.queue_offset], half)
-    parts.store.write_out()
 
 
 async def delivered(cluster):

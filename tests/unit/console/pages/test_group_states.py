@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from broker_trio.console.pages.cluster import LISTED_MAX
+from broker_trio.ops.status import text as status_text
 from tests.unit.console.served import command_at
 
 pytestmark = pytest.mark.slow
@@ -45,10 +45,16 @@ async def test_slips_of_an_operator_get_a_true_response(cluster, rocketmq):
     assert "Did you mean 'resume'?" in unknown.stderr
 
 
-async def test_first_page_counts_the_groups_that_it_leaves_out(web, cluster):
-    for number in range(LISTED_MAX + 1):
-        if number == LISTED_MAX:
-            assert "see all groups" not in (await web.get("/")).text
-        await cluster.admin.groups.create(f"group-{number}", {})
-        (await cluster.admin.groups.pause(f"group-{number}")).done()
-    assert "And 1 more: see all groups" in (await web.get("/")).text
+async def test_first_page_counts_the_groups_that_it_leaves_out(web, cluster, monkeypatch):
+    monkeypatch.setattr(status_text, "CONCERNS_SHOWN_MAX", 2)
+    await cluster.topic("orders")
+    await cluster.send("orders", b"waits")
+    for group in ("audit", "billing", "mail"):
+        assert not (await web.get("/")).next
+        await cluster.admin.groups.create(group, {})
+        await cluster.admin.offsets.commit(
+            group, cluster.queue("orders"), cluster.rocketmq.address, 0
+        )
+    first = await web.get("/")
+    assert "1 to 2 of 3" in first.text
+    assert (first.text + (await web.get(first.next)).text).count("has 1 message waiting") == 3

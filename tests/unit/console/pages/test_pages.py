@@ -11,9 +11,13 @@ from broker_trio.client.routes.calls import Calls
 from broker_trio.console import site
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.topic import TopicConfig
+from broker_trio.ops.connection.target import ClusterTarget
 from broker_trio.ops.drill.page import page
 from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
+from broker_trio.ops.status import gather
+from broker_trio.ops.status.gather import fetch_status
+from broker_trio.ops.status.text import summarize
 from broker_trio.ops.views import overview
 from broker_trio.ops.views.clients import members_of
 from tests.unit.console.pages.dead_letters import dead_letters
@@ -61,7 +65,7 @@ async def test_picture_shows_a_proxy(web, rocketmq):
         while f"gRPC proxy {rocketmq.proxy}" not in (await web.get("/")).text:
             pass  # until its first heartbeat
     await rocketmq.kill_proxy()
-    assert "gRPC proxy: not reached" in (await web.get("/")).text
+    assert "gRPC clients cannot connect from here" in (await web.get("/")).text
 
 
 async def test_empty_pages_say_what_to_do(web):
@@ -108,9 +112,28 @@ async def test_pages_show_topics_groups_and_dead_letters(web, cluster):
     )
     text = (await web.get("/")).text
     assert all(address in text for address in cluster.rocketmq.addresses.values())
-    assert "Groups that need attention" in text
+    assert "group billing has 4 messages waiting: no member is online" in text
+    assert "Dead letters 6" in text
     assert "checks passed" in text
     assert "billing" in (await web.get("/search?q=BILL")).text
+
+
+@two_brokers
+async def test_first_page_has_the_whole_answer_of_status(web, cluster, rocketmq):
+    await shop(cluster)
+    await rocketmq.kill_broker("broker-b")
+
+    async def has_left_the_routes():
+        return len(await cluster.admin.brokers.replicas()) <= 1
+
+    await until(has_left_the_routes)
+    target = ClusterTarget(tuple(rocketmq.nameservers), 30)
+    status = await fetch_status(Cluster(cluster.calls, cluster.nameservers), target, within_s=30)
+    text = (await web.get("/")).text
+    assert f"{summarize(status).capitalize()} " in text
+    assert status.next_command in text
+    assert "Missing broker-b" in text
+    assert [one for one in status.concerns if one.text.removeprefix("broker-b: ") not in text] == []
 
 
 async def test_every_cause_of_dead_letters_can_be_reached(web, cluster):
@@ -241,6 +264,7 @@ async def test_requests_of_a_page_do_not_grow_with_topics_and_groups(web, cluste
         return ask(self, address, code, *arguments, **named)
 
     monkeypatch.setattr(Calls, "ask", counted)
+    monkeypatch.setattr(gather, "GROUPS_MAX", 20)  # the first page diagnoses at most so many
     counts = []
     for total in (30, 120):
         for number in range(total):
