@@ -54,10 +54,9 @@ async def picture(visit: Visit) -> Response:
 async def _read_status(visit: Visit) -> dict[str, object]:
     # The other parts wait for the whole timeout anyway, so a slow server need not be called down.
     status = await fetch_status(visit.cluster, visit.target, within_s=visit.target.timeout_s)
-    others = [one for one in status.concerns if one.kind != "pair"]  # A pair's are on its card.
     return {
         "status": status,
-        "concerns": visit.paged(others, status_text.CONCERNS_SHOWN_MAX),
+        "concerns": visit.paged(status.concerns, status_text.CONCERNS_SHOWN_MAX),
         "say": status_text,
     }
 

@@ -125,8 +125,8 @@ async def _scan(
     the present end of each queue, so the next step shows only what has arrived since.
 
     In `feed`, `next` is that link, and `auto_ms` is how long the page waits before it follows the
-    link by itself. With None, it waits for the visitor. `skipped` links to the new messages that a
-    live step has left out.
+    link by itself. With None, it waits for the visitor. When tailing, `gap` links to the new
+    messages that this step has left out, and `skipped` counts those of all steps.
     """
     admin = visit.cluster.admin
     is_live = bool(visit.text("live"))
@@ -167,8 +167,13 @@ async def _scan(
         # A broker that has failed keeps its offsets, so that its messages come when it is back.
         ends = {queue: range(now.stop, LATEST_MS) for queue, now in stored.items()}
         failed = {queue: at for queue, at in given.items() if queue.broker_name in scan.problems}
-        feed |= {"next": visit.here(at=write_ranges(given | ends | failed)), "auto_ms": LIVE_MS}
-        feed["skipped"] = visit.here(live=None, at=left) if given and scan.left else ""
+        skipped = (visit.integer("skipped") or 0) + (scan.left if given else 0)
+        feed |= {
+            "next": visit.here(at=write_ranges(given | ends | failed), skipped=skipped or None),
+            "auto_ms": LIVE_MS,
+            "skipped": skipped,
+            "gap": visit.here(live=None, skipped=None, at=left) if given and scan.left else "",
+        }
     elif scan.left:
         # The page fetches the next step by itself, but asks after each SEARCHED_MAX messages.
         must_ask = read // SEARCHED_MAX > read_before // SEARCHED_MAX

@@ -307,6 +307,7 @@ def test_following_keeps_a_row_for_what_it_has_skipped_after_a_pause(browser, pa
         mq.send("bursts", "late")
     browser.expect(page.locator("#rows li").first).to_contain_text("late")
     browser.expect(page.locator("#rows .gap")).to_contain_text("75 messages skipped")
+    browser.expect(page.locator("#feed")).to_contain_text("75 messages skipped so far")
     look_at(page, "live-skipped")
 
 

@@ -133,7 +133,7 @@ async def test_first_page_has_the_whole_answer_of_status(web, cluster, rocketmq)
     assert f"{summarize(status).capitalize()} " in text
     assert status.next_command in text
     assert "Missing broker-b" in text
-    assert [one for one in status.concerns if one.text.removeprefix("broker-b: ") not in text] == []
+    assert [one for one in status.concerns if one.text not in text] == []
 
 
 async def test_every_cause_of_dead_letters_can_be_reached(web, cluster):
