@@ -238,7 +238,8 @@ class Visit:
     async def _may_get(self, resource: str) -> bool:
         if self.has_all_rights:
             return True
-        return (await self.cluster.admin.accounts.test(self.session.user, "Get", resource)).allowed
+        tested = await self.cluster.admin.accounts.test(self.session.user, "Get", resource)
+        return bool(tested.allowed)
 
     async def part(self, name: str, work: Awaitable[T]) -> T | None:
         """Await one part of a page. If it fails, report why and return None."""
