@@ -29,7 +29,7 @@ from broker_trio.access.judge import (
 )
 from broker_trio.access.table_file import AccountFile
 from broker_trio.model.access.account import ANONYMOUS, CLUSTER_USER, NAME_CHARS_MAX, Account
-from broker_trio.model.access.policy import Need, allows_anything
+from broker_trio.model.access.policy import Action, Need, allows_anything
 from broker_trio.model.access.secret import SECRET_CHARS_MIN, Secret
 from broker_trio.model.addresses import host_of, is_loopback
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -65,6 +65,7 @@ IGNORED_MAX: Final = 1_000  # failed and ignored requests at which the connectio
 LAST_RESPONSE_S: Final = 0.1
 PERMITTED_TOPICS_MAX: Final = 64  # topics for which one connection's right to send is cached
 UNKNOWN_CHARS_SHOWN: Final = 3
+PURPOSES: Final = {"Pub": "a producer needs Pub", "Sub": "a consumer needs Sub"}
 ALWAYS_ENFORCED: Final = frozenset(
     {RequestCode.ACCOUNTS, *(code for code in RequestCode if code.name.startswith("AUTH_"))}
 )
@@ -474,11 +475,24 @@ def _refusal(sender: RequestSender, need: Need | None) -> Refused:
     else:
         resource = need.resource[:RESOURCE_CHARS_MAX]
         host = host_of(sender.peer)
-        advice = shlex.join(["broker-trio", "account", "allow", user, resource, need.actions[0]])
+        action, note = _choose_advised_action(need)
+        advice = shlex.join(["broker-trio", "account", "allow", user, resource, action])
         actions = " or ".join(need.actions)
         kind = "right"
-        text = f"{user} may not {actions} on {resource} from {host}: {advice}"
+        text = f"{user} may not {actions} on {resource} from {host}{note}: {advice}"
     return Refused(ResponseCode.NO_PERMISSION, text, {REFUSAL: kind})
+
+
+def _choose_advised_action(need: Need) -> tuple[Action, str]:
+    """The action that a refusal advises granting, and a note on when to grant another.
+
+    `Get` changes nothing, so it is advised wherever it is enough. But producers and consumers make
+    such requests too, as for a route, and no server can tell them from someone who only looks.
+    """
+    others = [PURPOSES[action] for action in need.actions if action in PURPOSES]
+    if "Get" not in need.actions or not others:
+        return need.actions[0], ""
+    return "Get", f" (Get is enough to look, but {' and '.join(others)})"
 
 
 def sender_of(request: Request) -> RequestSender:

@@ -1,5 +1,6 @@
 """Whom the gate believes, what it lets through, and what it tells and counts."""
 
+import shlex
 from dataclasses import dataclass
 
 import pytest
@@ -16,6 +17,7 @@ from broker_trio.wire.access import rights
 from broker_trio.wire.access.signing import REFUSAL, signed_fields
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.sends.burst import DecodedSend
+from tests.docs.compatibility import all_routes
 from tests.unit.access.lone_server import CLUSTER, ROOT, SHOP, LoneServer, sign
 from tests.unit.access.rig import account
 from tests.unit.broker.fakes import FakeSession
@@ -195,6 +197,34 @@ async def test_refusal_names_the_command_that_grants_the_right(autojump_clock):
     client = Client(SHOP)
     await client.ask(SHOP, "U")
     assert client.remark.endswith("broker-trio account allow shop Topic:U Pub")
+
+
+def list_needs():
+    """Each right that any request of a broker or a nameserver needs, and that can be granted."""
+    names = "topic b parentTopic group groupName consumerGroup compareGroup destGroup"
+    fields = dict.fromkeys(names.split(), "other")
+    body = b'{"consumerGroup": "other", "clientId": "c", "groupName": "other"}'
+    needs = set()
+    for route in all_routes():
+        # A handler asks for what `STORED_TOPIC` describes.
+        if rights.STORED_TOPIC in route.rights.text:
+            needs.add(rights.on_topic(rights.READ, "other"))
+        needs.update(route.rights.needs(Command(route.code, ext=fields, body=body), "own"))
+    return sorted(need for need in needs if need.actions)
+
+
+@pytest.mark.parametrize("need", list_needs(), ids=lambda need: f"{need[:2]}")
+async def test_refusal_advises_get_wherever_that_is_enough(autojump_clock, need):
+    rule = rights.Rule("", lambda *_: [need])
+    client = Client(account("viewer"))
+    assert await client.ask(account("viewer"), rule=rule) == "right"
+    resource, action = shlex.split(client.remark)[-2:]
+    assert action == ("Get" if "Get" in need.actions else need.actions[0])
+    if action == "Get":  # A producer or a consumer may have asked, for whom Get is not enough.
+        for other in ("Pub", "Sub"):
+            assert (f"needs {other}" in client.remark) == (other in need.actions)
+    allowed = account("viewer", f"{resource} {action}")
+    assert await Client(allowed).ask(allowed, rule=rule) == "ok"
 
 
 async def test_unproven_request_waits_a_second_and_keeps_nothing(autojump_clock):
