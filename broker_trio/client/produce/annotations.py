@@ -150,6 +150,19 @@ def list_members(kind: Any) -> list[Any]:
     return members if len(members) > 1 else [kind]
 
 
+def unwrap_annotation(kind: Any) -> tuple[Any, list[Any]]:
+    """The type behind any `Annotated`, `NewType` and `type` statement, and the metadata on it."""
+    if get_origin(kind) is Annotated:
+        inner, *metadata = get_args(kind)
+        bare, inner_metadata = unwrap_annotation(inner)
+        return bare, [*inner_metadata, *metadata]
+    if not isinstance(kind, type) and get_origin(kind) is None:
+        for name in ("__supertype__", "__value__"):
+            if hasattr(kind, name):
+                return unwrap_annotation(getattr(kind, name))
+    return kind, []
+
+
 def join_members(members: list[Any]) -> Any:
     """The union of these types, in this order."""
     return Union[tuple(members)]  # noqa: UP007 -- `|` needs at least two

@@ -9,11 +9,11 @@ happens to all other bodies.
 """
 
 import json
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import Field, is_dataclass
 from functools import partial
-from types import UnionType
 from typing import (
+    TYPE_CHECKING,
     Annotated,
     Any,
     ClassVar,
@@ -25,6 +25,7 @@ from typing import (
     final,
     get_args,
     get_origin,
+    overload,
 )
 
 import msgspec
@@ -44,16 +45,22 @@ from broker_trio.client.produce.annotations import (
     name_annotation,
     walk_annotation,
 )
+from broker_trio.client.produce.parts import Decode, make_split_decoder, split_annotation
 from broker_trio.client.produce.pydantic_types import (
     json_of,
     validate_dataclasses,
 )
 from broker_trio.client.produce.unions import BestFit
 
-T = TypeVar("T")
-Decode = Callable[[bytes], Any]
+if TYPE_CHECKING:
+    # Type checkers have it without the package. Older ones do not know it, so each codec has an
+    # overload for plain classes.
+    from typing_extensions import TypeForm
 
-_BEYOND_JSON: Final = (*BINARY, Any, object, dict, list, tuple)
+T = TypeVar("T")
+
+_UNTYPED: Final = (Any, object, dict, list, tuple)
+_BEYOND_JSON: Final = (*BINARY, *_UNTYPED)
 """The types in which MessagePack may have bytes or times, which JSON would turn into text."""
 
 
@@ -154,20 +161,28 @@ def _make_json_decoder(kind: Any) -> Decode:
         return _make_msgspec_decoder(kind, msgspec.json.Decoder, "JSON")
     except TypeError:  # msgspec takes only unions that it can tell apart by a tag or a shape
         if len(members := list_members(kind)) < 2:
-            raise
+            if (split := split_annotation(kind)) is None or not can_json_read(kind):
+                raise
+            return make_split_decoder(split, lambda part: Json(part).decode)
     # pydantic chooses among its own members, and only its choice competes with the others.
     own = [member for member in members if _make_pydantic_decoder(member)]
     if own and _make_pydantic_decoder(joined := join_members(own)):
         members = [joined, *(member for member in members if member not in own)]
-    decoders = [(name_annotation(member), Json(member).decode) for member in members]
+    decoders = [(member, Json(member).decode) for member in members]
     return BestFit(decoders, (JSON.encode, encode_typed)).decode  # by names, and by aliases
 
 
-def can_json_read(kind: Any) -> bool:
-    """Whether a library supports the annotation, so that `Json(kind)` can decode some body."""
-    return bool(_make_pydantic_decoder(kind)) or all(
-        _make_pydantic_decoder(member) or can_msgspec_read(member) for member in list_members(kind)
-    )
+def can_json_read(kind: Any, outer: tuple[Any, ...] = ()) -> bool:
+    """Whether `Json(kind)` can decode some body. `outer` are the annotations that contain it."""
+    if kind in outer or _make_pydantic_decoder(kind) or can_msgspec_read(kind):
+        return True
+    parts: Sequence[Any] = list_members(kind)
+    if len(parts) < 2:
+        split = split_annotation(kind)
+        if split is None or not can_msgspec_read(split.outline):
+            return False
+        parts = split.parts
+    return all(can_json_read(part, (*outer, kind)) for part in parts)
 
 
 @final
@@ -177,7 +192,13 @@ class Json(Generic[T]):
     pydantic reads an annotation that has one of its types, and msgspec any other.
     """
 
-    def __init__(self, kind: type[T] | UnionType) -> None:
+    @overload
+    def __init__(self, kind: type[T]) -> None: ...
+
+    @overload
+    def __init__(self, kind: "TypeForm[T]") -> None: ...
+
+    def __init__(self, kind: Any) -> None:
         self._encoder = msgspec.json.Encoder(enc_hook=_pydantic_to_json)
         self._decode = _make_json_decoder(kind)
 
@@ -200,7 +221,13 @@ class Json(Generic[T]):
 class Msgpack(Generic[T]):
     """MessagePack of the same types as `Json`; smaller than JSON."""
 
-    def __init__(self, kind: type[T] | UnionType) -> None:
+    @overload
+    def __init__(self, kind: type[T]) -> None: ...
+
+    @overload
+    def __init__(self, kind: "TypeForm[T]") -> None: ...
+
+    def __init__(self, kind: Any) -> None:
         self._encoder = msgspec.msgpack.Encoder(enc_hook=_pydantic_to_builtins)
         self._decode = _make_msgpack_decoder(kind)
 
@@ -223,7 +250,13 @@ class Msgpack(Generic[T]):
 def _make_msgpack_decoder(kind: Any) -> Decode:
     if decode_json := _make_pydantic_decoder(kind, _BEYOND_JSON):
         return lambda body: decode_json(_msgpack_to_json(body))
-    return _make_msgspec_decoder(kind, msgspec.msgpack.Decoder, "MessagePack")
+    try:
+        return _make_msgspec_decoder(kind, msgspec.msgpack.Decoder, "MessagePack")
+    except TypeError:  # It has a union that only `Json` reads.
+        if any(part is one for part in walk_annotation(kind) for one in _UNTYPED):
+            raise
+    decode_union = Json(kind).decode
+    return lambda body: decode_union(_msgpack_to_json(body))
 
 
 def _msgpack_to_json(body: bytes) -> bytes:
@@ -239,7 +272,13 @@ def _msgpack_to_json(body: bytes) -> bytes:
 class Pydantic(Generic[T]):
     """JSON that pydantic writes and validates, of a model or any annotation that it supports."""
 
-    def __init__(self, model: type[T] | UnionType) -> None:
+    @overload
+    def __init__(self, model: type[T]) -> None: ...
+
+    @overload
+    def __init__(self, model: "TypeForm[T]") -> None: ...
+
+    def __init__(self, model: Any) -> None:
         self._name = name_annotation(model)
         self._is_model = is_model(model)
         self._json = json_of(model)

@@ -146,6 +146,12 @@ def _list_field_names(kind: Any) -> set[str]:
     return {name for part in walk_annotation(kind) for name in read_fields(part)}
 
 
+def make_value_validator(kind: Any) -> Callable[[Any], Any]:
+    """A function that validates a Python value. It raises pydantic's `ValidationError`."""
+    validate: Callable[[Any], Any] = _make_adapter(kind).validate_python
+    return validate
+
+
 def validate_dataclasses(value: Any) -> None:
     """Validate the pydantic dataclasses in a value of msgspec's, which creates them unchecked.
 

@@ -7,6 +7,7 @@ they infer.
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from typing import assert_type
 
 from broker_trio import (
     BatchFailed,
@@ -21,10 +22,12 @@ from broker_trio import (
     Limits,
     Message,
     MessageQueue,
+    Msgpack,
     NoAnswer,
     NoPermission,
     NoRoute,
     Options,
+    Pydantic,
     Receipt,
     Subscription,
     SubscriptionGroupConfig,
@@ -204,3 +207,18 @@ def script() -> None:
             for message in messages:
                 with messages.handling(message):
                     handle(message)
+
+
+@dataclass
+class Refund:
+    cents: int
+
+
+def read_union(body: bytes) -> None:
+    """Each codec of a union gives the union, and not its first member."""
+    assert_type(Json(Order | Refund).decode(body), Order | Refund)
+    assert_type(Msgpack(Order | Refund).decode(body), Order | Refund)
+    assert_type(Pydantic(Order | Refund).decode(body), Order | Refund)
+    assert_type(Json(Order | None).decode(body), Order | None)
+    assert_type(Json(list[Order | Refund]).decode(body), list[Order | Refund])
+    assert_type(Json(Order).decode(body), Order)
