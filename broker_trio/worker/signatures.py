@@ -15,7 +15,10 @@ from broker_trio.client.connect import Client
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.received import Received
 from broker_trio.client.errors import InvalidArgument
-from broker_trio.client.produce.codecs import RAW, TEXT, Codec, Json, can_json_read
+from broker_trio.client.produce.annotations import unwrap_annotation
+from broker_trio.client.produce.codecs import Codec, Json, can_json_read
+from broker_trio.client.produce.parts import Decode
+from broker_trio.worker.plain_payloads import make_plain_decoder
 
 
 class ArgumentSource(Enum):
@@ -34,7 +37,7 @@ class HandlerSignature(NamedTuple):
     """The source of each argument. `decode` is None if the handler takes no payload."""
 
     sources: tuple[ArgumentSource, ...]
-    decode: Callable[[bytes], object] | None
+    decode: Decode | None
 
 
 def name_handler(function: Callable[..., object]) -> str:
@@ -56,11 +59,13 @@ def read_signature(
     sources = []
     decode = None
     for parameter in _list_required_parameters(function):
-        element = _find_element_type(parameter.annotation)
+        bare, _ = unwrap_annotation(parameter.annotation)
+        element = _find_element_type(bare)
+        is_message_list = unwrap_annotation(element)[0] in MESSAGE_TYPES
         if client := _find_client_source(parameter):
             sources.append(client)
-        elif parameter.annotation in MESSAGE_TYPES or element in MESSAGE_TYPES:
-            if in_batches != (element in MESSAGE_TYPES):
+        elif bare in MESSAGE_TYPES or is_message_list:
+            if in_batches != is_message_list:
                 why = f"{parameter.name} must be list[Delivered] with batch_size, else Delivered"
                 raise refuse_handler(function, f"parameter {why}")
             sources.append(ArgumentSource.MESSAGE)
@@ -76,7 +81,7 @@ def read_signature(
         else:
             sources.append(ArgumentSource.PAYLOAD)
             one = parameter.replace(annotation=element) if in_batches else parameter
-            decode = (codec or _choose_codec(function, one)).decode
+            decode = codec.decode if codec else _choose_decoder(function, one)
     return HandlerSignature(tuple(sources), decode)
 
 
@@ -93,9 +98,10 @@ def read_hook_signature(function: Callable[..., object]) -> tuple[ArgumentSource
 
 
 def _find_client_source(parameter: inspect.Parameter) -> ArgumentSource | None:
-    if parameter.annotation is Client:
+    bare, _ = unwrap_annotation(parameter.annotation)
+    if bare is Client:
         return ArgumentSource.CLIENT
-    return ArgumentSource.BLOCKING_CLIENT if parameter.annotation is BlockingClient else None
+    return ArgumentSource.BLOCKING_CLIENT if bare is BlockingClient else None
 
 
 def _find_element_type(kind: object) -> object:
@@ -117,7 +123,7 @@ def _list_required_parameters(function: Callable[..., object]) -> list[inspect.P
     return required
 
 
-def _choose_codec(function: Callable[..., object], parameter: inspect.Parameter) -> Codec[Any]:
+def _choose_decoder(function: Callable[..., object], parameter: inspect.Parameter) -> Decode:
     kind = parameter.annotation
     if kind is parameter.empty:
         why = (
@@ -125,11 +131,9 @@ def _choose_codec(function: Callable[..., object], parameter: inspect.Parameter)
             "bytes, str or a dataclass, or Delivered for the message itself"
         )
         raise refuse_handler(function, why)
-    if kind is bytes:
-        return RAW
-    if kind is str:
-        return TEXT
+    if decode := make_plain_decoder(kind):
+        return decode
     if not can_json_read(kind):
         why = f"JSON cannot be decoded as {kind!r}, the type of {parameter.name}: pass codec=…"
         raise refuse_handler(function, why)
-    return Json(kind)
+    return Json(kind).decode

@@ -10,6 +10,7 @@ from pydantic.alias_generators import to_camel
 
 from broker_trio import BodyUnreadable, Json, Msgpack, Pydantic
 from broker_trio.client.produce.codecs import encode_typed
+from broker_trio.worker.plain_payloads import make_plain_decoder
 from broker_trio.worker.signatures import read_signature
 from tests.property.annotations import (
     JUNK,
@@ -47,11 +48,13 @@ def test_pydantics_annotations_are_read_as_by_pydantic_alone(shape, data):
         shape = make_union(sorted(shape.members, key=lambda member: len(member.names)))
     alone = pydantic.TypeAdapter(shape.kind).validate_json
     decoders = Json(shape.kind).decode, Pydantic(shape.kind).decode
-    of_handler, of_msgpack = make_handlers_decoder(shape.kind), Msgpack(shape.kind).decode
+    if make_plain_decoder(shape.kind) is None:  # A handler gets text and bytes without JSON.
+        decoders += (make_handlers_decoder(shape.kind),)
+    of_msgpack = Msgpack(shape.kind).decode
     for value in draw_bodies(data, shape):
         body = msgspec.json.encode(value)
         expected = read(alone, body, pydantic.ValidationError)
-        for decode in (*decoders, of_handler):
+        for decode in decoders:
             assert read(decode, body, BodyUnreadable) == expected
         assert read(of_msgpack, msgspec.msgpack.encode(value), BodyUnreadable) == expected
 
@@ -59,7 +62,7 @@ def test_pydantics_annotations_are_read_as_by_pydantic_alone(shape, data):
 @given(msgspec_shapes(), st.data())
 def test_msgspecs_annotations_are_read_as_by_msgspec_alone(shape, data):
     pairs = [(msgspec.json, Json(shape.kind).decode), (msgspec.msgpack, Msgpack(shape.kind).decode)]
-    if shape.kind not in (bytes, str):  # A handler gets those without JSON.
+    if make_plain_decoder(shape.kind) is None:
         pairs.append((msgspec.json, make_handlers_decoder(shape.kind)))
     for value in draw_bodies(data, shape):
         for library, decode in pairs:
