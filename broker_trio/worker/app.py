@@ -34,6 +34,7 @@ from broker_trio.client.consume.tag_filter import filters_of
 from broker_trio.client.errors import ClientClosed, ClientError, InvalidArgument
 from broker_trio.client.options import OptionNames, Options
 from broker_trio.client.produce.codecs import Codec
+from broker_trio.model.names import is_dlq
 from broker_trio.runtime.root_task import start_root_task
 from broker_trio.worker.calls import ApplicationFunction, HandlerClients
 from broker_trio.worker.dispatch import GroupDispatcher
@@ -252,8 +253,8 @@ class Worker:
     def problems(self) -> list[str]:
         """Return why the worker is not ready; an empty list if it is.
 
-        It may be starting or stopping, the cluster may not respond, a broker may refuse a group, or
-        all handlers of a group may hang.
+        It may be starting or stopping, the cluster may not respond, a topic may be missing, a
+        broker may refuse a group, or all handlers of a group may hang.
         """
         if self._run is None:
             return ["not running"]
@@ -263,14 +264,21 @@ class Worker:
         return [problem] if problem else []
 
     async def caught_up(self) -> None:
-        """Wait until every group has settled the messages that its topics have now, for tests.
+        """Wait until every group has settled all messages of its topics, for tests.
 
-        The groups are checked in the order of their first handlers. See `Subscription.caught_up`.
+        That includes those that handlers send meanwhile, so it does not return while messages keep
+        coming. `Subscription.caught_up` says when a message counts as settled.
         """
         if self._run is None:
             raise ClientClosed("the worker is not running: use async with app.running(mq)")
-        for subscription in self._run.subscriptions.values():
-            await subscription.caught_up()
+        subscriptions = self._run.subscriptions.values()
+        # A handler's sends are stored before its own message is settled. So once no queue has grown
+        # while all groups caught up, no handler has work left.
+        before = None
+        while (ends := [await one.fetch_ends() for one in subscriptions]) != before:
+            for subscription in subscriptions:
+                await subscription.caught_up()
+            before = ends
 
     def report(self) -> WorkerReport:
         stats = [one for group in self.groups.values() for one in group.stats]
@@ -381,6 +389,12 @@ class _WorkerRun:
                     f"no broker of topic {parent} has accepted group {group.name} yet; if the "
                     f"topic is missing, run `broker-trio topic create {quote(parent)} --lite`"
                 )
+            for topic in subscription.missing_topics:
+                if not is_dlq(topic):  # Only its first dead letter creates it.
+                    return (
+                        f"group {group.name} waits for topic {topic}, which no broker has: check "
+                        f"its name, or run `broker-trio topic create {quote(topic)}`"
+                    )
         return ""
 
     async def _watch_cluster(self, joined: Iterable[anyio.Event]) -> None:

@@ -47,7 +47,7 @@ INTERNAL = {
     },
     "RocketMQ": {"parts", "start", "serving"},
     "SqlFilter": {"kind", "only", "subscription"},
-    "Subscription": {"nudge", "reset", "running_info", "end", "lose_lite_topic"},
+    "Subscription": {"fetch_ends", "nudge", "reset", "running_info", "end", "lose_lite_topic"},
     "Worker": {"report", "groups", "options", "abandoned", "lifespans"},
 }  # fmt: skip
 """Members that have no underscore only because other modules of the package use them."""

@@ -268,6 +268,7 @@ def test_a_killed_django_process_leaves_both_row_and_message_or_neither(
         site = run.start(sys.executable, "-c", DJANGO_SETUP + DJANGO_KILLED, when, cents, age_s)
         assert site.wait() == -signal.SIGKILL, site.output
     assert (list(django().values()), list_checkouts(rocketmq_threaded)) == ([1], {})
+    rocketmq_threaded.create_topic("orders")
     worker = typed(run, "broker-trio worker shop.worker:app").wait_for("ready, in")
     with blocking.connect(rocketmq_threaded.url) as mq:
 

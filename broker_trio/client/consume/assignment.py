@@ -52,6 +52,10 @@ class Assignment:
         self._silent = False  # whether no nameserver responded to the last request
         self._disagreement: str | None = None  # How the members' subscriptions differ, if they do.
 
+    @property
+    def missing_topics(self) -> list[str]:
+        return list(self._missing)
+
     def is_late(self, queue: MessageQueue) -> bool:
         """Whether the queue was missing when the member joined: new, or on a lost broker."""
         return queue not in self._first.get(queue.topic, frozenset())

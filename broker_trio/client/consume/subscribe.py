@@ -162,6 +162,11 @@ class Subscription:
         return next(iter(self._member.refusals.values()), None)
 
     @property
+    def missing_topics(self) -> list[str]:
+        """The subscribed topics that have no route, and that this member waits for."""
+        return self._assignment.missing_topics
+
+    @property
     def paused(self) -> bool:
         """Whether `pause` holds messages back."""
         return self._in_flight.paused
@@ -210,6 +215,14 @@ class Subscription:
         cannot be asked, `ClientClosed` if the subscription ends.
         """
         aiter(self)
+        for queue, end in (await self.fetch_ends()).items():
+            while not await self._offsets.has_reached(queue, end):
+                if self._stopped:
+                    raise ClientClosed("the subscription ended before its group had caught up")
+                await anyio.sleep(CAUGHT_UP_S)
+
+    async def fetch_ends(self) -> dict[MessageQueue, int]:
+        """The offset that the next message gets, in each queue of the subscription's topics."""
         member = self._member
         ends: dict[MessageQueue, int] = {}
         for topic in self.options.topics:
@@ -217,11 +230,7 @@ class Subscription:
                 route = await self._session.routes.get_new(topic)
                 for queue in read_queues(topic, route):
                     ends[queue] = await member.calls.end(await member.address(queue), queue)
-        for queue, end in ends.items():
-            while not await self._offsets.has_reached(queue, end):
-                if self._stopped:
-                    raise ClientClosed("the subscription ended before its group had caught up")
-                await anyio.sleep(CAUGHT_UP_S)
+        return ends
 
     def __aiter__(self) -> Self:
         if not self._entered:

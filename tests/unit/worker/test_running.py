@@ -291,3 +291,30 @@ async def test_one_pydantic_mistake_is_one_cause_in_the_payload_and_in_the_handl
     assert len(causes) == 2
     assert causes[0] == "ValidationError: cents: int_parsing"
     assert causes[1].endswith("not a list[Payment]: *.cents: int_parsing")
+
+
+@pytest.mark.parametrize("mode", ["cluster", "pop", "lite"])
+async def test_caught_up_waits_for_what_handlers_send_to_each_other(cluster, mode):
+    """The chain runs against the order of the handlers, and returns to each several times."""
+    app, seen = Worker(), []
+    options = {"lite_topic": "l"} if mode == "lite" else {}
+
+    async def pass_on(left: int, message: Delivered, mq: Client):
+        await trio.sleep(1)
+        seen.append(left)
+        if left:
+            await mq.send("ping" if message.topic == "pong" else "pong", str(left - 1), **options)
+
+    async with cluster.connect() as mq:
+        for topic in ("ping", "pong"):
+            if mode == "lite":
+                await mq.admin.lite.create_parent(topic)
+                await mq.admin.lite.create_group(topic, topic)
+                app.lite_handler(topic, group=topic, lite_topics="l")(pass_on)
+            else:
+                await cluster.create_topic(topic)
+                app.handler(topic, group=topic, mode=mode)(pass_on)
+        async with app.running(mq):
+            await mq.send("pong", "5", **options)
+            await app.caught_up()
+            assert seen == [5, 4, 3, 2, 1, 0]

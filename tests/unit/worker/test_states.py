@@ -10,6 +10,7 @@ import trio
 from broker_trio import ClientClosed, Delivered, InvalidArgument
 from broker_trio.worker import HandlerConflict, Worker, dispatch
 from broker_trio.worker.app import PING_AGAIN_S, PING_S
+from tests.waiting import until
 
 BOUNDS = (0, *dispatch.BOUNDS, inf)
 
@@ -69,6 +70,19 @@ async def test_lite_handler_is_ready_only_once_a_broker_has_accepted_its_group(
         assert app.lite_subscription("bots").options.expects_wildcard == (not lite_topics)
         with pytest.raises(InvalidArgument):
             app.lite_subscription("other")
+
+
+async def test_worker_is_not_ready_while_one_of_its_topics_is_missing(cluster, caplog):
+    app = make_worker()
+    app.handler(["orders", "oders"], group="h")(nothing)
+    app.handler("%DLQ%g", group="undertaker")(nothing)  # exists only with its first dead letter
+    async with cluster.connect() as mq, app.running(mq):
+        (problem,) = app.problems()
+        assert problem.startswith("group h waits for topic oders, which no broker has")
+        await trio.sleep(2 * PING_S)
+        assert (app.problems(), caplog.messages.count(problem)) == ([problem], 1)
+        await cluster.create_topic("oders")
+        await until(lambda: not app.problems())
 
 
 async def test_worker_that_an_error_has_stopped_says_so_and_raises_it_at_its_end(cluster, caplog):
