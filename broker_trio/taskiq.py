@@ -6,6 +6,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final, Unpack, final
 
+from broker_trio.client.causes import describe_failure
 from broker_trio.client.connect import Client, connect
 from broker_trio.client.consume.error_log import one_line
 from broker_trio.client.consume.options import ConsumerOptions, SubscribeNames, check_names
@@ -47,9 +48,7 @@ def _settle(message: Delivered) -> None:
     if failure is None:
         message.ack()
     else:
-        cause = one_line(f"{type(failure).__name__}: {failure}")
-        LOG.warning("%s is now a dead letter: %s", one_line(repr(message)), cause)
-        message.reject(cause)
+        message.reject(describe_failure(failure))
 
 
 class RocketMQBroker(AsyncBroker):
@@ -159,9 +158,7 @@ class RocketMQBroker(AsyncBroker):
         try:
             name = self.formatter.loads(message.body).task_name
         except Exception as error:  # noqa: BLE001 -- a formatter's own
-            cause = one_line(f"not a Taskiq task: {error}")
-            LOG.warning("%s is now a dead letter: %s", one_line(repr(message)), cause)
-            message.reject(cause)
+            message.reject(f"not a Taskiq task: {error}")
             return False
         if self.find_task(name) is None:  # during a deployment a newer worker may know it
             cause = one_line(f"task {name} is not known to this worker")

@@ -30,6 +30,28 @@ def mask_cause(cause: str) -> str:
     return _PARTICULAR.sub("*", cause)
 
 
+def list_inner_errors(error: BaseException) -> list[BaseException]:
+    """The errors in an exception group, however nested; any other error alone."""
+    if not isinstance(error, BaseExceptionGroup):
+        return [error]
+    return [inner for member in error.exceptions for inner in list_inner_errors(member)]
+
+
+def describe_failure(error: BaseException) -> str:
+    """The type and the text of an application's error, or of those in its exception group.
+
+    They are sorted and listed once, because tasks fail in any order and number.
+    """
+    return "; ".join(sorted({_describe_with_type(inner) for inner in list_inner_errors(error)}))
+
+
+def _describe_with_type(error: BaseException) -> str:
+    try:
+        return f"{type(error).__name__}: {describe_error(error)}"
+    except Exception:  # noqa: BLE001 -- its `__str__` is broken, which the log shows
+        return type(error).__name__
+
+
 def describe_error(error: BaseException) -> str:
     """The error's text; of pydantic's `ValidationError` only the fields and the types."""
     kind = type(error)

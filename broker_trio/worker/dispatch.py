@@ -12,6 +12,7 @@ from typing import Any, Final, Self, final
 
 import anyio
 
+from broker_trio.client.causes import list_inner_errors
 from broker_trio.client.consume.batches import Batch
 from broker_trio.client.consume.error_log import ConsumerLog
 from broker_trio.client.consume.queues.delivered import PLAIN_ACK, Delivered, Outcome, Verdict
@@ -188,12 +189,10 @@ class GroupDispatcher:
             except Exception as failure:  # noqa: BLE001 -- it must not fail the rest of a batch
                 what = f"{hook.name} for message {message.message_id} of {message.topic}"
                 self._log.handler_failed(what, failure, perf_counter())
-                message.retry(cause=f"{hook.name} raised {type(failure).__name__}")
+                kinds = sorted({type(one).__name__ for one in list_inner_errors(failure)})
+                message.retry(cause=f"{hook.name} raised {', '.join(kinds)}")
         if message.chosen is None:
-            cause = f"payload does not fit {handler.name}: {error}"
-            message.reject(cause)
-            fate = "skipped" if handler.options.broadcast else "now a dead letter"
-            self._log.advise(f"a message of {message.topic} is {fate}: {cause}", perf_counter())
+            message.reject(f"payload does not fit {handler.name}: {error}")
 
 
 def _count_end(stats: HandlerStats, message: Delivered, seconds: float, has_returned: bool) -> None:

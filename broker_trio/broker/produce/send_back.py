@@ -55,7 +55,12 @@ from broker_trio.runtime.seams import Entropy
 from broker_trio.store.entry import Appended
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.access.rights import STORED_TOPIC, SUB, named, on_topic
-from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
+from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.headers.base import to_ext
+from broker_trio.wire.headers.send import (
+    ConsumerSendMsgBackRequestHeader,
+    ConsumerSendMsgBackResponseHeader,
+)
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_record
 
@@ -196,7 +201,7 @@ class SendBackHandler:
         config = self._groups.require(header.group)
         self._admission.check_permission()
         if config.retry_queue_nums <= 0:
-            return Response()
+            return _respond(request, dead=False)
         reconsume_max = config.retry_max_times
         if (
             request.command.version >= MAX_TIMES_SINCE_VERSION
@@ -243,7 +248,7 @@ class SendBackHandler:
         if dead:
             # If this message has crashed a consumer, a later redelivery must not do so again.
             self._crashes.note_dead_letter(config.group_name, message)
-        return Response()
+        return _respond(request, dead=dead)
 
     def _append_retry(
         self, draft: Draft, properties: dict[str, str], level: int, delay_ms: int | None
@@ -280,6 +285,13 @@ class SendBackHandler:
         checked(draft.properties)
         draft.reconsume_times = min(message.reconsume_times + 1, RECONSUME_TIMES_MAX)
         return draft
+
+
+def _respond(request: Request, *, dead: bool) -> Response:
+    """Tell our own client what has become of its message. Others get Apache's empty response."""
+    if request.command.serialize is not Serialize.CBOR:
+        return Response()
+    return Response(ext=to_ext(ConsumerSendMsgBackResponseHeader(dead_letter=dead)))
 
 
 def _properties_of_copy(message: MessageExt, cause: str | None) -> dict[str, str]:

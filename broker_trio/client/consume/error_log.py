@@ -1,12 +1,15 @@
 """Logs the failures of a subscription, for programs that do not listen to events.
 
 The logger is `broker_trio.client` of Python's `logging`, whose warnings go to stderr without any
-configuration. A repeated failure is written once a minute, with the number of repetitions.
+configuration. A repeated failure is written once a minute, with the number of repetitions. Only a
+message that is given up always gets a line of its own, because someone must look for it by its id.
 """
 
 import logging
 from typing import Final, final
 
+from broker_trio.client.causes import list_inner_errors
+from broker_trio.client.consume.received import Received
 from broker_trio.client.consumer_events import (
     CommitFailed,
     LeaseUpdateFailed,
@@ -84,27 +87,19 @@ class ConsumerLog:
 
     def handler_failed(self, what: str, error: BaseException, now: float) -> None:
         """Write the traceback. One type of error from one line of code counts as repeated."""
-        trace = error.__traceback__
-        raised_at = None
-        while trace is not None:
-            raised_at = (trace.tb_frame.f_code.co_filename, trace.tb_lineno)
-            trace = trace.tb_next
-        more = self._take_due_note((type(error), raised_at), now)
+        kind = frozenset((type(one), _find_raising_line(one)) for one in list_inner_errors(error))
+        more = self._take_due_note(kind, now)
         if more is not None:
             line = one_line(what)
             self._logger.error(
                 "group %s: a handler failed, %s%s", self._group, line, more, exc_info=error
             )
 
-    def retries_used_up(self, message_id: str, topic: str, attempts: int, now: float) -> None:
-        """Write that a message is given up. Others of its topic count as repeated."""
-        more = self._take_due_note(("given up", topic), now)
-        if more is not None:
-            what = one_line(f"message {message_id} of {topic}")
-            self._logger.warning(
-                "group %s: %s becomes a dead letter after attempt %s%s",
-                self._group, what, attempts, more,
-            )  # fmt: skip
+    def given_up(self, message: Received, fate: str, cause: str) -> None:
+        """Write that a message does not come again. `fate` is what happens to it instead."""
+        text = f"message {message.message_id} of {message.topic} {fate}"
+        text += f" after attempt {message.attempt}" + (f": {cause}" if cause else "")
+        self._logger.warning("group %s: %s", self._group, one_line(text))
 
     def _take_due_note(self, kind: object, now: float) -> str | None:
         """Limit each kind of message to one log line a minute.
@@ -121,3 +116,12 @@ class ConsumerLog:
             del self._kinds[next(iter(self._kinds))]
         self._kinds[kind] = (now, 0)
         return f" ({count} more like it since it was last written)" if count else ""
+
+
+def _find_raising_line(error: BaseException) -> tuple[str, int] | None:
+    trace = error.__traceback__
+    raised_at = None
+    while trace is not None:
+        raised_at = (trace.tb_frame.f_code.co_filename, trace.tb_lineno)
+        trace = trace.tb_next
+    return raised_at

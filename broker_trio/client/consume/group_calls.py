@@ -41,7 +41,10 @@ from broker_trio.wire.headers.offset import (
     UpdateConsumerOffsetRequestHeader,
 )
 from broker_trio.wire.headers.pull import PullMessageRequestHeader, PullMessageResponseHeader
-from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
+from broker_trio.wire.headers.send import (
+    ConsumerSendMsgBackRequestHeader,
+    ConsumerSendMsgBackResponseHeader,
+)
 from broker_trio.wire.records.record import decode_records
 
 PULLED: Final = (
@@ -252,12 +255,14 @@ class GroupCalls:
         retries_max: int | None = None,
         cause: str | None = None,
         delay_s: float | None = None,
-    ) -> None:
+    ) -> bool | None:
         """Give a failed message back to the broker that stores it, for a retry.
 
         `level` is the delay level; 0 chooses it by the number of attempts, `REJECT` makes the
         message a dead letter. `retries_max` None means the group's own limit. Our brokers store
         `cause` with the message, and wait for `delay_s` instead of the level's time.
+
+        Returns whether the message has become a dead letter; None if the broker does not say.
         """
         header = ConsumerSendMsgBackRequestHeader(
             offset=message.physical_offset,
@@ -269,7 +274,8 @@ class GroupCalls:
             cause=cause,
             delay_ms=None if delay_s is None else round(delay_s * 1_000),
         )
-        await self._calls.ask(address, RequestCode.CONSUMER_SEND_MSG_BACK, header)
+        response = await self._calls.ask(address, RequestCode.CONSUMER_SEND_MSG_BACK, header)
+        return answered(response, ConsumerSendMsgBackResponseHeader).dead_letter
 
     # ---- members and locks
 

@@ -111,3 +111,12 @@ class ConsumerSendMsgBackRequestHeader(Header, frozen=True, kw_only=True):
     bname: str | None = None
     cause: str | None = None
     delay_ms: I64 | None = None
+
+
+class ConsumerSendMsgBackResponseHeader(Header, frozen=True, kw_only=True):
+    """Ours, and only in CBOR: whether the message has become a dead letter.
+
+    A consumer cannot tell by itself, because it does not know its group's limit of retries.
+    """
+
+    dead_letter: bool | None = None

@@ -100,11 +100,16 @@ class ChangeInvisibleTimeRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ChangeInvisibleTimeResponseHeader(Header, frozen=True, kw_only=True):
-    """The new values for the message's handle."""
+    """The new values for the message's handle.
+
+    `attempts_max` is ours, for a request with `attempt`: after so many attempts the group's
+    messages become dead letters.
+    """
 
     pop_time: I64
     invisible_time: I64
     revive_qid: I32
+    attempts_max: I64 | None = None
 
 
 class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):

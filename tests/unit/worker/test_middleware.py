@@ -213,7 +213,9 @@ def test_a_return_before_the_yield_skips_the_handler(service, style, as_middlewa
         "outer duplicate", "/outer", "outer wrong", "/outer",
         "outer new", "inner new", "new", "/inner", "/outer",
     ]  # fmt: skip
-    assert (service.counts(), caplog.text) == ((2, 0, 1), "")
+    assert service.counts() == (2, 0, 1)
+    (logged,) = caplog.messages
+    assert logged.endswith("becomes a dead letter after attempt 1: no tenant")
 
 
 def test_an_error_that_looks_like_a_skip_acknowledges_nothing(service, style, as_middleware):

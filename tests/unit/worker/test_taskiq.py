@@ -102,7 +102,7 @@ def test_a_task_that_fails_for_good_is_kept_as_one_dead_letter(run, rocketmq_thr
         await note.kiq("fine")
 
     with_broker(run, send)
-    running = worker(run).wait_for("is now a dead letter")
+    running = worker(run).wait_for("becomes a dead letter")
     wait_for(lambda: len(rocketmq_threaded.dead_letters("jobs")) == 2, "both have failed")
     assert running.stop() == 0
     letters = rocketmq_threaded.dead_letters("jobs")

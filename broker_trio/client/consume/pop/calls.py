@@ -232,11 +232,20 @@ class PopCalls:
             invisible_time=new.invisible_time,
             revive_qid=new.revive_qid,
         )
+        # With `retries_max` the pops carry that limit, and the group's does not apply.
+        is_groups_last = new.attempts_max is not None and reservation.attempt >= new.attempts_max
+        if (
+            action is ReservationAction.RETRY
+            and is_groups_last
+            and self._options.retries_max is None
+        ):
+            reservation.on_dead_letter()
 
     async def dead_letter(self, address: str, reservation: HeldReservation) -> None:
         """Move the message to the group's dead letters, which also acknowledges it."""
         if reservation.is_apache:
             await self._member.calls.send_back(address, reservation.held.message, REJECT)
+            reservation.on_dead_letter()
             await self.ack(address, [reservation])
             return
         header = DeadLetterRequestHeader(
@@ -249,6 +258,7 @@ class PopCalls:
             lite_topic=reservation.lite_topic,
         )
         await self._calls.ask(address, RequestCode.POP_DEAD_LETTER, header)
+        reservation.on_dead_letter()
 
     def _find_stored_topic(self, reservation: HeldReservation) -> str:
         return stored_topic(self._options.group, reservation.queue.topic, reservation.handle.retry)

@@ -4,6 +4,7 @@
 sends it.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 from typing import Final
@@ -46,5 +47,6 @@ class HeldReservation:
     action: ReservationAction = ReservationAction.RENEW
     delay_s: float | None = None  # of a retry; None: the group's back-off
     cause: str = ""
+    on_dead_letter: Callable[[], None] = lambda: None  # logs it; set when its handler has failed
     is_interrupted: bool = False  # its handler was cancelled, and the broker does not know yet
     dropped: bool = False  # another member may have the message

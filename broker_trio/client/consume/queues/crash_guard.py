@@ -144,7 +144,6 @@ class CrashGuard:
             is_spent = counted > history.retries_max
         if not (history.crashed_alone and is_spent):
             return None
-        self._advise(f"message {message.message_id} becomes a dead letter: {CAUSE}")
         return Outcome(Verdict.REJECTED, cause=CAUSE)
 
     async def _isolate(self, taken: Taken) -> bool:

@@ -20,7 +20,7 @@ from types import TracebackType
 from typing import Final, NamedTuple, Protocol, Self, TypeVar, final
 
 from broker_trio.client.arguments import read_number, read_text
-from broker_trio.client.causes import describe_error, shorten_cause
+from broker_trio.client.causes import describe_failure, shorten_cause
 from broker_trio.client.consume.errors import MessageSettled
 from broker_trio.client.consume.pop.reservation import HeldReservation
 from broker_trio.client.consume.queues.process_queue import HeldMessage, ProcessQueue
@@ -249,8 +249,5 @@ class Delivered(Received, HandledInBlock[Outcome]):
 def _cause_text(given: str, error: BaseException | None) -> str:
     """A short text that can be sent as UTF-8, whatever the handler gave or raised."""
     if error is not None and not given:
-        try:
-            given = f"{type(error).__name__}: {describe_error(error)}"
-        except Exception:  # noqa: BLE001 -- its `__str__` is broken, which the log shows
-            given = type(error).__name__
+        given = describe_failure(error)
     return shorten_cause(given) if given else ""

@@ -20,6 +20,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from contextvars import Context, copy_context
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import anyio
@@ -310,32 +311,21 @@ class InFlightMessages:
         assert self._reservations is not None
         if outcome.verdict is not Verdict.ACKNOWLEDGED and not outcome.is_suspension:
             self._report_failure(message, outcome)
+            reservation.on_dead_letter = self._prepare_log_line(message, outcome)
         self._reservations.settle(reservation, outcome)
         if self._has_waiting_task or self._closed:
             self._has_waiting_task = False
             self._member.changed()
 
-    def _has_used_up_retries(self, message: Delivered, outcome: Outcome) -> bool:
-        """Whether this was the last attempt. Without `retries_max`, only the broker knows.
-
-        It is False in a broadcast, which has no retries, and for a message that another member gets
-        as well (`revoked`). It is also False if the handler was cancelled instead of failing.
-        """
-        options = self._member.options
-        if options.retries_max is None or options.broadcast or message.revoked:
-            return False
-        has_failed = outcome.error is None or is_failure(outcome.error)
-        return outcome.verdict is Verdict.RETRY and has_failed and options.spent(message.attempt)
+    def _prepare_log_line(
+        self, message: Delivered, outcome: Outcome, fate: str = "becomes a dead letter"
+    ) -> Callable[[], None]:
+        """The call that logs a message as given up. A broker may have to decide that first."""
+        write = self._member.log.given_up
+        return partial(_find_log_context(message).run, write, message, fate, outcome.cause)
 
     def _report_failure(self, message: Delivered, outcome: Outcome) -> None:
-        context = _find_log_context(message)
-        if self._has_used_up_retries(message, outcome):
-            log = self._member.log
-            now = anyio.current_time()
-            context.run(
-                log.retries_used_up, message.message_id, message.topic, message.attempt, now
-            )
-        context.run(
+        _find_log_context(message).run(
             self._member.emit,
             MessageFailed(
                 self._member.group,
@@ -362,6 +352,7 @@ class InFlightMessages:
         rejected = outcome.verdict is Verdict.REJECTED
         self._report_failure(message, outcome)
         if options.broadcast:
+            self._prepare_log_line(message, outcome, "is skipped")()
             member.emit(MessageDropped(member.group, message.topic, message.message_id))
             source.mark_committable(message.queue_offset)
         elif options.ordered and not rejected and not options.spent(message.attempt):
@@ -376,7 +367,8 @@ class InFlightMessages:
             level = REJECT if rejected or options.ordered else outcome.level
             held = source.give_back(message.queue_offset)
             assert held is not None, f"{message} is out and not handed out"
-            self._returns.put(Return(source, held, level, outcome.cause, outcome.delay_s))
+            log_line = self._prepare_log_line(message, outcome)
+            self._returns.put(Return(source, held, log_line, level, outcome.cause, outcome.delay_s))
 
     def _mark_sent_back(self, source: ProcessQueue, offset: int) -> None:
         """Mark a failed message committable, now that a broker has stored it."""

@@ -55,6 +55,7 @@ class Return(NamedTuple):
 
     source: ProcessQueue
     held: HeldMessage
+    on_dead_letter: Callable[[], None]
     level: int
     cause: str = ""
     delay_s: float | None = None
@@ -127,7 +128,7 @@ class Returns:
             return await self._send_instead(one)
         try:
             address = await member.session.broker_address(broker)
-            await member.calls.send_back(
+            is_dead = await member.calls.send_back(
                 address,
                 message,
                 one.level,
@@ -147,7 +148,17 @@ class Returns:
             return await self._send_instead(one)
         self._silent.pop(broker, None)
         self._failing = False
+        self._report_if_dead(one, is_dead)
         return True
+
+    def _report_if_dead(self, one: Return, is_dead: bool | None) -> None:
+        """`is_dead` is the broker's word. Without it, what the request has asked for decides."""
+        if is_dead is None:
+            retries_max = self._member.options.retries_max
+            is_spent = retries_max is not None and one.held.message.reconsume_times >= retries_max
+            is_dead = one.level == REJECT or is_spent
+        if is_dead:
+            one.on_dead_letter()
 
     def _takes_fallback(self, address: str | None) -> bool:
         """Whether the broker would store a plain send to the retry topic as a retry.
@@ -166,6 +177,7 @@ class Returns:
         except ClientError as error:
             self._note(one.held.message, error)
             return False
+        self._report_if_dead(one, None)
         return True
 
     async def _send(self, message: MessageExt, one: Return) -> None:

@@ -63,7 +63,7 @@ def test_moved_offset_is_logged_with_the_new_one_first(caplog: pytest.LogCapture
     assert "from offset 25, not from 10:" in reported
 
 
-def test_deliberate_reject_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+def test_event_of_a_failed_message_adds_no_line(caplog: pytest.LogCaptureFixture) -> None:
     ConsumerLog("g").event(MessageFailed("g", "orders", "U", 1, True, None), 0)
     assert written(caplog) == []
 
@@ -74,3 +74,10 @@ def test_it_remembers_no_more_kinds_than_it_may(caplog: pytest.LogCaptureFixture
     for number in (*range(KINDS_MAX + 1), 0):
         log.event(PullFailed("g", QUEUE, f"cause {number}"), 0)
     assert len(written(caplog)) == KINDS_MAX + 2
+
+
+def test_different_errors_of_task_groups_are_no_repeats(caplog: pytest.LogCaptureFixture) -> None:
+    log = ConsumerLog("g")
+    for inner in (KeyError(), OSError(), OSError()):
+        log.handler_failed("attempt 1", ExceptionGroup("tasks", [inner]), 0)
+    assert len(written(caplog)) == 2
