@@ -6,7 +6,7 @@ Field names come from a small set, so that the members of a union often accept e
 import dataclasses
 from datetime import date
 from itertools import count
-from typing import Annotated, Any, Literal, NamedTuple, Union
+from typing import Annotated, Any, Literal, NamedTuple, Union, get_origin
 
 import msgspec
 import pydantic
@@ -192,6 +192,9 @@ def msgspec_shapes(depth=2):
 
 
 def is_for_msgspec(shape):
+    # msgspec 0.23 crashes the interpreter on a record, a constraint and a fixed tuple in one union.
+    if {Annotated, tuple} <= {get_origin(member.kind) for member in shape.members}:
+        return False
     try:
         msgspec.json.Decoder(shape.kind)
     except TypeError:
