@@ -309,12 +309,19 @@ class AckRequests:
         due_ms = self._table.now_ms() + wait_ms if wait_ms else READY
         self._table.put(queue, Reservation(offset, due_ms, state))
         fields = ChangeInvisibleTimeResponseHeader(
-            pop_time=self._state.pop_time(queue), invisible_time=wait_ms, revive_qid=revive_qid
+            pop_time=self._state.pop_time(queue),
+            invisible_time=wait_ms,
+            revive_qid=revive_qid,
+            attempts_max=None if header.attempt is None else self._find_attempts_max(group),
         )
         response = Response(ext=to_ext(fields))
         if self._is_ordered(group, revive_qid):
             return self._respond_when_durable(response)
         return response
+
+    def _find_attempts_max(self, group: str) -> int | None:
+        config = self._groups.get(group)
+        return None if config is None else max(config.retry_max_times, 0) + 1
 
     def _choose_wait_ms(
         self, header: ChangeInvisibleTimeRequestHeader, reservation: Reservation

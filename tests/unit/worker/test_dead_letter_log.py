@@ -89,7 +89,7 @@ async def test_each_dead_letter_is_logged(cluster, caplog, mode, handler, attemp
     assert len(caplog.messages) <= COUNT + 2  # Failed attempts share a line, as do overdue ones.
 
 
-@pytest.mark.parametrize("mode", ["cluster"])
+@both_modes
 async def test_dead_letter_is_logged_when_only_the_broker_knows_the_limit(cluster, caplog, mode):
     async with cluster.connect() as mq:
         await mq.admin.groups.create("g", {"retry_max_times": 2})
