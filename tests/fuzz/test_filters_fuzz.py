@@ -8,7 +8,7 @@ import msgspec
 from broker_trio.broker.groups.queue_tally import FilteredRange, QueueTally, SkippedRange
 from broker_trio.broker.groups.table import _parse_tallies
 from broker_trio.broker.groups.tags import SavedTags, Tag, TagState, TopicTags
-from broker_trio.client.admin.connections import Track, judge_passed
+from broker_trio.client.admin.verdicts import judge_passed
 from broker_trio.model.group import FILTER_WAIT, SubscriptionGroupConfig, filter_wait_s
 from broker_trio.model.message import MessageExt
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
@@ -58,7 +58,7 @@ def test_any_saved_filter_wait_is_a_number_or_unset(seed, rounds):
 def track_messages(data):
     ranges = decode_body(data, Serialize.CBOR, OffsetWrapper).undelivered or []
     for message in MESSAGES:
-        judge_passed(message, ranges, Track("g", "consumed", 40))
+        judge_passed(message, ranges)
 
 
 def is_tally_used(data):

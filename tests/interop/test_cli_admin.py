@@ -116,7 +116,7 @@ def test_topics_groups_and_members_are_shown(
 
 
 def test_messages_are_found_and_followed(
-    commands: Commands, consumed: dict[str, Any], topic: str, group: str
+    cluster: Cluster, commands: Commands, consumed: dict[str, Any], topic: str, group: str
 ) -> None:
     """By both ids, by key, by time, by offset; and who consumed them."""
     first = consumed["first"]
@@ -130,7 +130,9 @@ def test_messages_are_found_and_followed(
     assert len(peeked.splitlines()) == 4
     until(commands, group, 0)
     (track,) = commands.json("message", "track", first["offsetMsgId"])["groups"]
-    assert (track["group"], track["verdict"]) == (group, "consumed")
+    # Apache's broker does not record whether a message that a group has passed was delivered.
+    verdict = "passed" if cluster.name == "apache" else "consumed"
+    assert (track["group"], track["verdict"]) == (group, verdict)
 
 
 def test_a_reset_reaches_a_group_that_was_there(

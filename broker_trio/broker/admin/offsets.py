@@ -17,6 +17,7 @@ import trio
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.balance.balances import Balances, TopicSheet
 from broker_trio.broker.balance.message_ages import Ages
+from broker_trio.broker.balance.undelivered import with_undelivered
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.groups.offsets import ConsumerOffsets
@@ -144,7 +145,9 @@ class OffsetAdmin:
             for topic in topics:
                 table.update(self._progress(group, sheets.get(topic), serialize))
             if header.topic and serialize is Serialize.CBOR:
-                table = {at: self._with_undelivered(one, group, at) for at, one in table.items()}
+                table = {
+                    at: with_undelivered(one, self._offsets, group, at) for at, one in table.items()
+                }
             balances = [one.total for topic, one in sheets.items() if not named or topic in named]
             stats = ConsumeStats(
                 await self._with_times(table),
@@ -222,14 +225,6 @@ class OffsetAdmin:
         first = self._store.queues.min_offset(balance.topic, queue_id)
         stop = min(tags.find_stops(queue_id).values(), default=passed_to)
         return max(min(balance.filtered, passed_to - max(stop, first)), 0)
-
-    def _with_undelivered(
-        self, progress: OffsetWrapper, group: str, queue: MessageQueue
-    ) -> OffsetWrapper:
-        """Add what `message track` needs to tell a consumed message from one that was passed."""
-        tally = self._offsets.tallies.find(f"{queue.topic}@{group}", queue.queue_id)
-        ranges = [] if tally is None else tally.list_undelivered(progress.consumer_offset)
-        return msgspec.structs.replace(progress, undelivered=ranges)
 
     async def _with_times(
         self, table: dict[MessageQueue, OffsetWrapper]

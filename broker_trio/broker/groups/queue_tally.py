@@ -262,10 +262,10 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
             unknown.append((self.filtered_from, known_from))
         if self.summed:
             unknown.append((self.start, self.summed_to))
-        if self.has_filter:  # The broker that has read the unseen ones may have filtered them.
-            if self.unseen_summed:
-                unknown.append((self.start, self.unseen[0][0] if self.unseen else self.seen_to))
-            unknown += [*self.unseen, (self.seen_to, passed_to)]
+        # An unseen message may have been filtered out elsewhere, or the consumer sought past it.
+        if self.unseen_summed:
+            unknown.append((self.start, self.unseen[0][0] if self.unseen else self.seen_to))
+        unknown += [(self.start, self.unknown_to), *self.unseen, (self.seen_to, passed_to)]
         ranges += [UndeliveredRange(begin, end, "unknown") for begin, end in unknown if begin < end]
         return ranges
 

@@ -42,5 +42,12 @@ def take_back_skips(skipped: dict[str, int], offset: int) -> None:
         waiting_again = max(waiting_again - count, 0)
 
 
+def find_end_of_skips(skipped: Mapping[str, int], offset: int) -> int:
+    """Return from where on a group at `offset` has skipped none of the stored messages."""
+    if skipped.get("damaged"):  # Where these lie is not recorded, and a repair may restore them.
+        return offset
+    return skipped[CHOSEN_TO] if any(skipped.get(cause) for cause in CHOSEN_CAUSES) else 0
+
+
 def count_by_cause(skipped: Mapping[str, int]) -> dict[str, int]:
     return {cause: count for cause, count in skipped.items() if cause != CHOSEN_TO}

@@ -23,6 +23,7 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers, find_headless
 from broker_trio.client.admin.guard import Loss, find_confirmed_loss, must_count, refuse
 from broker_trio.client.admin.lite.pages import LitePage
+from broker_trio.client.admin.partial import allow_partial, report, report_problems
 from broker_trio.client.admin.problems import BadPlace, NoSuchBroker, reasons
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.consume.group_calls import GroupCalls
@@ -199,7 +200,8 @@ def build_group_loss(group: str, skipped: Mapping[MessageQueue, int]) -> Loss:
 async def count_waiting(offsets: "Offsets", brokers: Brokers, group: str, topic: str = "") -> Loss:
     """The loss of a group that is deleted, disabled or forbidden, or whose offsets are deleted."""
     headless = find_headless(await brokers.replicas())
-    lag = await offsets.lag(group, topic)
+    with allow_partial():  # The brokers that are missed become the loss's `uncounted`.
+        lag = await offsets.lag(group, topic)
     waiting = {queue: behind(progress) for queue, progress in lag.queues.items()}
     return build_group_loss(group, waiting).with_uncounted({**lag.problems, **headless})
 
@@ -254,8 +256,8 @@ class Offsets:
             response = await self._calls.ask(address, RequestCode.GET_CONSUME_STATS, header)
             return decode_body(response.body, response.serialize, ConsumeStats)
 
-        asked = await ask_each(await self._brokers.masters(), one)
-        return lag_of(group, asked.some().values(), reasons(asked.problems))
+        asked = await self._brokers.read_each(one, needs_master=True)
+        return lag_of(group, asked.answers.values(), reasons(asked.problems))
 
     async def everything(self) -> dict[str, Lag]:
         """The lag of every group that has committed offsets, by name."""
@@ -266,10 +268,10 @@ class Offsets:
             body = decode_body(response.body, response.serialize, BrokerConsumeStats)
             return body.consume_stats_list
 
-        asked = await ask_each(await self._brokers.masters(), one)
+        asked = await self._brokers.read_each(one, needs_master=True)
         problems = reasons(asked.problems)
         responses: dict[str, list[ConsumeStats]] = {}
-        for groups in (table for tables in asked.some().values() for table in tables):
+        for groups in (table for tables in asked.answers.values() for table in tables):
             for group, stats in groups.items():
                 responses.setdefault(group, []).extend(stats)
         return {group: lag_of(group, responses[group], problems) for group in sorted(responses)}
@@ -282,7 +284,7 @@ class Offsets:
         Raises `NoRoute` if none can be read, `BadPlace` for a queue id that no broker has.
         """
         route = await self._nameservers.route(topic)
-        addresses = {data.broker_name: data.master for data in route.broker_datas}
+        addresses, missing = await self._brokers.expected(topic, needs_master=True)
         queues = read_queues(topic, route)
         found = {
             queue: address
@@ -294,6 +296,7 @@ class Offsets:
         if not found:
             last = max(queue.queue_id for queue in queues)
             raise BadPlace(f"topic {topic} has no queue {only} on a master: queue ids 0 to {last}")
+        report_problems(missing)
         return found
 
     async def bounds(self, queue: MessageQueue, address: str) -> tuple[int, int]:
@@ -310,15 +313,23 @@ class Offsets:
         return NONE if offset is None else offset
 
     async def leases(
-        self, group: str, queue: MessageQueue, address: str, offset: int = 0, count: int = 1
+        self,
+        group: str,
+        queue: MessageQueue,
+        address: str,
+        offset: int = 0,
+        count: int = 1,
+        *,
+        lite_topic: str | None = None,
     ) -> LeaseList:
-        """The first unacknowledged messages from `offset` on, in a queue that the group pops."""
+        """The first unacknowledged messages from `offset` on, in a popped queue or a lite topic."""
         header = ListLeasesRequestHeader(
             consumer_group=group,
             topic=queue.topic,
             queue_id=queue.queue_id,
             offset=offset,
             count=count,
+            lite_topic=lite_topic,
         )
         response = await self._calls.ask(address, RequestCode.LIST_LEASES, header)
         return decode_body(response.body, response.serialize, LeaseList)
@@ -337,7 +348,11 @@ class Offsets:
         `queue_id` and `broker` restrict the queues. Raises `NoRoute`, and `BadPlace` for an offset
         or a queue id that the topic does not have.
         """
-        moves, queues = [], await self.queues(topic, queue_id)
+        moves = []
+        with allow_partial() as omissions:
+            queues = await self.queues(topic, queue_id)
+        if not broker:  # With one, the other brokers do not matter.
+            report(*omissions)
         wanted = {queue: at for queue, at in queues.items() if broker in {"", queue.broker_name}}
         if not wanted:
             names = {queue.broker_name for queue in queues}
@@ -460,8 +475,8 @@ class Offsets:
 
     async def _passed(self, source: str, target: str, topic: str) -> Loss:
         """The messages between the offsets of `target` and those of `source`."""
-        headless = find_headless(await self._brokers.replicas())
-        ahead, stands = await self.lag(source), await self.lag(target)
+        with allow_partial():  # The brokers that are missed become the loss's `uncounted`.
+            ahead, stands = await self.lag(source), await self.lag(target)
         masters = await self._brokers.masters()
         passed = {}
         for queue, progress in stands.queues.items():
@@ -472,7 +487,7 @@ class Offsets:
                 address = masters.get(queue.broker_name)
                 low = (await self.bounds(queue, address))[0] if address else 0
                 passed[queue] = max(new.consumer_offset - max(progress.consumer_offset, low), 0)
-        problems = {**ahead.problems, **stands.problems, **headless}
+        problems = {**ahead.problems, **stands.problems}
         return build_group_loss(target, passed).with_uncounted(problems)
 
 

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import allow_partial, report_limit, report_right
 from broker_trio.client.admin.problems import ForeignMessageId, NoSuchMessage
 from broker_trio.client.errors import NoRoute, NotAllowed
 from broker_trio.model.errors import ClientError
@@ -27,7 +28,7 @@ from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:
-    from broker_trio.client.admin.connections import Track
+    from broker_trio.client.admin.tracks import Track
 
 WAITING_TOPICS: Final = frozenset(
     {SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC, TRANS_CHECK_MAX_TIME_TOPIC}
@@ -48,6 +49,7 @@ VERDICTS: Final = {
     "dead letter": "fail",
     "skipped": "fail",
     "passed": "warn",
+    "unknown": "warn",
     "before the group's start": "dim",
     "not started": "warn",
     "other tags": "dim",
@@ -181,14 +183,18 @@ async def find_transaction(
     is then searched once more, in case the commit came just now.
     """
     try:
-        asked = await cluster.admin.transactions.undecided()
+        with allow_partial() as omissions:
+            asked = await cluster.admin.transactions.undecided()
     except NotAllowed:
         return None
     for listed in asked.answers.values():
         for one in listed.transactions:
             if one.message_id == unique_key and one.topic == topic:
                 return "given up" if one.given_up else "open"
-    is_complete = not asked.problems and not any(one.is_cut for one in asked.answers.values())
+    is_cut = any(one.is_cut for one in asked.answers.values())
+    is_complete = not (
+        omissions or asked.problems or is_cut or await cluster.admin.brokers.absent()
+    )
     if not (has_half and is_complete):
         return None
     is_just_committed = await cluster.admin.messages.by_key(topic, unique_key, unique=True)
@@ -220,11 +226,13 @@ async def track_in_groups(
     refused = 0
     for group in await cluster.admin.topics.groups_of(message.topic):
         if len(tracks) == groups_max:
+            report_limit("groups", f"only the first {groups_max} are shown", is_chosen=True)
             break
         try:
             tracks += await cluster.admin.connections.tracks(message, [group])
         except NotAllowed:
             refused += 1
+            report_right("groups", "some may not be inspected without the right Get on them")
     return tracks, refused
 
 

@@ -45,6 +45,8 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     lag: int | None = None  # ours: the messages that the group has still to consume
     missed: int | None = None  # ours: an upper bound of the messages of unselected tags
     undelivered: list[UndeliveredRange] | None = None  # ours, if one topic is named
+    # ours, as `undelivered`: the passed offsets in which a selected tag has yet to catch up
+    catching_up: UndeliveredRange | None = None
 
     @property
     def is_popped(self) -> bool:

@@ -179,6 +179,7 @@ class LiteListing:
         clients = [client.client_id for client in every if client.group == group]
         progress = LiteProgress(
             offset=self._lookup.offset_of(parent, topic, group),
+            skipped_to=self._lookup.find_skipped_to(parent, topic, group),
             subscriber_count=len(clients),
             subscribers=clients[:SUBSCRIBERS_NAMED_MAX],
         )

@@ -13,7 +13,8 @@ from typing import NamedTuple, final
 
 import trio
 
-from broker_trio.broker.pop.reservations import QueueReservations
+from broker_trio.broker.lite.skips import find_end_of_skips
+from broker_trio.broker.pop.reservations import QueueReservations, lite_part_of
 from broker_trio.broker.pop.table import ReservationTable
 from broker_trio.broker.tables.groups import BrokerGroups, no_group
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -125,6 +126,13 @@ class LiteLookup:
         """The group's first unacknowledged message; None if it has never started here."""
         queue = self.in_work(parent, group).get(topic.name)
         return topic.cursor_of(group) if queue is None else queue.lowest
+
+    def find_skipped_to(self, parent: str, topic: LiteTopic, group: str) -> int:
+        """The offset from which the group has skipped no message that is still stored."""
+        queue = self.in_work(parent, group).get(topic.name)
+        skipped = None if queue is None else lite_part_of(queue).skipped
+        offset = self.offset_of(parent, topic, group) or 0
+        return find_end_of_skips(topic.skipped_of(group) if skipped is None else skipped, offset)
 
     def backlog_of(self, parent: str, topic: LiteTopic, group: str) -> int:
         offset = self.offset_of(parent, topic, group) or 0

@@ -4,14 +4,12 @@ import zlib
 
 import pytest
 
-from broker_trio.client.admin.connections import ConsumerGroup, judge
-from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.problems import ForeignMessageId, NoSuchMessage
+from broker_trio.client.admin.verdicts import judge_filter, judge_in_queue
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.message import MessageExt, SysFlag
-from broker_trio.model.route import MessageQueue
 from broker_trio.model.subscription import build_subscription
-from broker_trio.wire.bodies.offsets import OffsetWrapper
+from broker_trio.wire.bodies.offsets import OffsetWrapper, UndeliveredRange
 from tests.unit.client.admin.cluster import Running
 from tests.unit.incomplete_index import INCOMPLETE, make_index_incomplete
 
@@ -76,32 +74,28 @@ async def test_compressed_bodies_are_shown_as_they_were(cluster: Running) -> Non
     assert message.body == b"hello " * 100
 
 
-def lag(offset: int, queue_id: int = 0) -> Lag:
-    wrapper = OffsetWrapper(broker_offset=9, consumer_offset=offset)
-    return Lag("g", {MessageQueue("orders", "broker-a", queue_id): wrapper}, 0.0, {})
-
-
-def online(expression: str, topic: str = "orders") -> ConsumerGroup:
-    return ConsumerGroup("g", [], {topic: build_subscription(topic, expression)}, "", "", "")
+UNSEEN = [UndeliveredRange(5, 6, "unknown")]
 
 
 @pytest.mark.parametrize(
-    ("offset", "group", "verdict"),
+    ("offset", "undelivered", "expression", "verdict"),
     [
-        (6, None, "consumed"),
-        (5, None, "waiting"),
-        (0, None, "not started"),
-        (6, online("TagA"), "consumed"),
-        (6, online("TagB"), "other tags"),
-        (0, online("*"), "waiting"),
-        (6, online("*", "other"), "not subscribed"),
+        (6, [], "*", "consumed"),
+        (5, [], "*", "waiting"),
+        (0, [], "TagA", "waiting"),
+        (0, [], "TagB", "other tags"),
+        (6, [], "TagB", "consumed"),  # by an earlier filter
+        (6, UNSEEN, "*", "passed"),
+        (6, None, "*", "passed"),  # at Apache's broker
     ],
 )
-def test_message_state_follows_from_the_group_offset(
-    offset: int, group: ConsumerGroup | None, verdict: str
+def test_message_state_follows_from_the_group_offset_and_the_tally(
+    offset: int, undelivered: list[UndeliveredRange] | None, expression: str, verdict: str
 ) -> None:
-    """Offset 5 with TagA on broker-a, for groups that stand, want and subscribe differently."""
+    """Offset 5 with TagA, for groups that stand and subscribe differently."""
     message = MessageExt(
         topic="orders", queue_id=0, queue_offset=5, physical_offset=0, properties={"TAGS": "TagA"}
     )
-    assert judge(message, lag(offset), group, {"broker-a"}).verdict == verdict
+    progress = OffsetWrapper(broker_offset=9, consumer_offset=offset, undelivered=undelivered)
+    unwanted = judge_filter(message, build_subscription("orders", expression))
+    assert judge_in_queue(message, progress, None, unwanted).verdict == verdict
