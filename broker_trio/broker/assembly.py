@@ -192,7 +192,11 @@ class BrokerParts(BrokerCore):
             count_lite=self.lite.count_balance,
             clock=clock,
         )
-        return (ReturnedRequests(self.returned, self._letter_states, self.store.queues, self.role),)
+        return (
+            ReturnedRequests(
+                self.returned, self._letter_states, self.store.queues, self.role, self.locks
+            ),
+        )
 
     def _for_producers(
         self, clock: Clock, entropy: Entropy, config: BrokerConfig

@@ -34,8 +34,7 @@ from broker_trio.cli.topic.command import problem_lines
 from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import By, DeadGroup, cause_of, origin_topic
-from broker_trio.client.admin.loss.wording import describe_uncounted
-from broker_trio.client.admin.problems import NoSuchBroker, reasons
+from broker_trio.client.admin.problems import NoSuchBroker
 from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
 from broker_trio.model.plurals import counted
 from broker_trio.ops.actions.dead_letters import (
@@ -54,7 +53,7 @@ from broker_trio.ops.actions.dismissals import (
 )
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.text import age_text, escape_controls, now_ms, time_text
+from broker_trio.ops.text import age_text, now_ms, time_text
 from broker_trio.ops.views.groups import dead_group_to_json
 from broker_trio.ops.views.messages import preview
 
@@ -128,13 +127,6 @@ async def fetch_dead_groups(cluster: Cluster) -> DeadGroups:
     return DeadGroups(groups, problems)
 
 
-async def warn_of_unread_brokers(cluster: Cluster, dead: DeadGroup) -> None:
-    """Name the brokers that may have further dead letters of a group."""
-    headless = reasons(find_headless(await cluster.admin.brokers.replicas()))
-    for line in describe_uncounted({**headless, **dead.problems}):
-        click.echo(f"warning: {escape_controls(line)}", err=True)
-
-
 def groups_table(found: DeadGroups, moved: Moved) -> RenderableType:
     """Groups for people, then the brokers that could not count theirs."""
     groups = found.groups
@@ -191,7 +183,6 @@ def peek(
 
     async def work(cluster: Cluster) -> tuple[list[MessageExt], int]:
         dead_letters = cluster.admin.dead_letters
-        await warn_of_unread_brokers(cluster, await dead_letters.of(group))
         found = await dead_letters.peek(group, count, first=first, everything=everything)
         return found, await dead_letters.attempts_max(group)
 
@@ -246,7 +237,6 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
     async def work(cluster: Cluster) -> Counter[str]:
         dead_letters = cluster.admin.dead_letters
         dead = await dead_letters.of(group)
-        await warn_of_unread_brokers(cluster, dead)
         return await dead_letters.count(dead, cast("By", by), everything=everything)
 
     counts = run(target, work)
@@ -337,6 +327,8 @@ def send_back(
     """Send dead letters back, at a limited rate.
 
     Oldest first, at most RATE per second; GROUP retries them.
+
+    Only one send-back of a group runs at a time, and no dismissal meanwhile.
 
     Messages that a filter skips go on waiting. An interrupted run resumes where it stopped, and
     may then send one message twice.

@@ -4,6 +4,7 @@ A reset first prints its effect, queue by queue: how many messages would be cons
 many would be skipped. It is done after a yes only, exactly as printed.
 """
 
+from functools import partial
 from typing import Any
 
 import click
@@ -12,6 +13,7 @@ from rich.console import RenderableType
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, deleting_command
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
+from broker_trio.cli.common.omissions import with_omissions
 from broker_trio.cli.common.output import (
     Column,
     Styled,
@@ -24,7 +26,8 @@ from broker_trio.cli.common.times import When
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.group.command import lag_numbers, queues_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.offsets import AtTime, Lag, Move, Place
+from broker_trio.client.admin.offsets import AtTime, Lag, Place
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.ops.actions.offset_undo import plan_undo
 from broker_trio.ops.actions.offsets import (
     ResetPlan,
@@ -142,7 +145,7 @@ def undo(*, group: str, accept_incomplete: bool, confirmation: Confirmation) -> 
 
 def _confirm_and_apply(plan: ResetPlan, confirmation: Confirmation) -> None:
     if not confirmation.as_json and plan.lite is None:
-        print_moves(plan.moves)
+        print_moves(plan.tree["queues"])
     confirmation.ask(
         f"nothing done yet: {plan.text}",
         plan.tree,
@@ -150,11 +153,12 @@ def _confirm_and_apply(plan: ResetPlan, confirmation: Confirmation) -> None:
         is_counted=not plan.uncounted,
     )
     if not confirmation.yes:  # The user confirmed at the prompt, which may have taken a while.
-        run(confirmation.target, lambda cluster: refuse_if_more_skipped(cluster, plan))
+        run(confirmation.target, partial(refuse_if_more_skipped, plan=plan))
     if not confirmation.dry_run:
-        run(confirmation.target, lambda cluster: apply_reset(cluster, plan), changes=True)
+        plan = run(confirmation.target, partial(apply_reset, plan=plan), changes=True)
+    report_problems(plan.uncounted)
     if confirmation.as_json:
-        print_json({**plan.tree, "done": not confirmation.dry_run})
+        print_json(with_omissions({**plan.tree, "done": not confirmation.dry_run}))
     click.echo(
         f"{'dry run' if confirmation.dry_run else 'done'}: {plan.text}", err=confirmation.as_json
     )
@@ -171,18 +175,22 @@ def parse_reset_target(end: str | None, time_ms: int | None, number: int | None)
     return "first" if end == "first" else "last"
 
 
-def print_moves(moves: list[Move]) -> None:
-    """A plan for people."""
+def print_moves(moves: list[dict[str, Any]]) -> None:
+    """A plan's queues for people."""
+
+    def style(count: int | None, level: str) -> Styled | None:
+        return None if count is None else Styled(str(count), level if count else "dim")
+
     rows = [
         (
-            move.queue.broker_name,
-            move.queue.queue_id,
-            move.before if move.before >= 0 else None,
-            move.after,
-            move.low,
-            move.high,
-            Styled(str(move.again), "warn" if move.again else "dim"),
-            Styled(str(move.skipped), "fail" if move.skipped else "dim"),
+            move["broker"],
+            move["queue"],
+            move["before"] if move["before"] >= 0 else None,
+            move["after"],
+            move["min_offset"],
+            move["max_offset"],
+            style(move["again"], "warn"),
+            style(move["skipped"], "fail"),
         )
         for move in moves
     ]

@@ -11,9 +11,10 @@ from broker_trio.broker.balance.letter_states import LetterStates
 from broker_trio.broker.groups.returned_letters import ReturnedLetters
 from broker_trio.broker.pair.acks import AckOutcome, refuse_late
 from broker_trio.broker.role import BrokerRole
+from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.names import dlq_topic, is_dlq
+from broker_trio.model.names import TOOL_GROUP, dlq_topic, is_dlq
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.wire.access.rights import READ, SUB, UPDATE, named
@@ -42,12 +43,14 @@ class ReturnedRequests:
         letters: LetterStates,
         queues: ConsumeQueues,
         role: BrokerRole,
+        locks: Locks,
     ) -> None:
         self._returned = returned
         self._letters = letters
         self._dismissals = letters.dismissals
         self._queues = queues
         self._role = role
+        self._locks = locks
         role.on_change.append(self._drop_lost_runs)
 
     def _drop_lost_runs(self) -> None:
@@ -113,6 +116,12 @@ class ReturnedRequests:
         async def later() -> Response:
             await self._dismissals.catch_up()
             self._role.check_master()
+            if self._locks.is_topic_locked(TOOL_GROUP, topic):  # by client/admin/letter_locks.py
+                raise Refused(
+                    ResponseCode.ILLEGAL_OPERATION,
+                    f"the dead letters of group {header.group} are being sent back: stop that, or "
+                    "wait until it has ended",
+                )
             for run in runs:
                 self._check_run(topic, queue_id, run)
             waiting = self._letters.list_waiting(topic, queue_id)

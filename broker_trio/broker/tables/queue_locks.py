@@ -279,6 +279,14 @@ class Locks:
             for lock in self._groups.get(group, {}).values()
         )
 
+    def is_topic_locked(self, group: str, topic: str) -> bool:
+        """Whether a client of the group holds a queue of the topic now."""
+        now = self._clock.monotonic()
+        return any(
+            queue.topic == topic and not self._has_ended(group, lock, now)
+            for queue, lock in self._groups.get(group, {}).items()
+        )
+
     def handed(self) -> list[HandedLock]:
         """Return the locks that have not expired, for the next master."""
         now = self._clock.monotonic()

@@ -25,11 +25,12 @@ import anyio
 import msgspec
 
 from broker_trio.client.admin.asking import ask_each
-from broker_trio.client.admin.brokers import Brokers, headless
+from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.dead_queue import DeadQueue, read_dead_queue
 from broker_trio.client.admin.groups import Groups
 from broker_trio.client.admin.messages import Messages, Walk
 from broker_trio.client.admin.offsets import Offsets
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.admin.problems import NoSuchGroup, reasons
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.arguments import with_plain_arguments
@@ -223,7 +224,11 @@ class DeadLetters:
             group: DeadGroup(group, [], 0, reasons({"all": problem}))
             for group, problem in found.problems.items()
         }
-        every = {**found.some(), **silent} if names else {}
+        if found.problems and not found.answers:
+            found.raise_first_error()
+        report_problems({f"dead letters of {group}": why for group, why in found.problems.items()})
+        await self._report_missing()  # Whole groups may have dead letters only there.
+        every = {**found.answers, **silent}
         return [each for _, each in sorted(every.items()) if each.total or each.problems]
 
     async def of(self, group: str) -> DeadGroup:
@@ -233,8 +238,14 @@ class DeadLetters:
             await self._nameservers.route(topic)  # the list of topics needs a right on the cluster
         except NoRoute:
             await self._groups.configs(group)
-            return DeadGroup(group, [], 0)
+            return DeadGroup(group, [], 0, await self._report_missing())
         return await self._fetch_dead_group(topic)
+
+    async def _report_missing(self) -> dict[str, str]:
+        """Report the brokers without a master. Any may have dead letters that no route shows."""
+        missing = (await self._brokers.expected(needs_master=True)).missing
+        report_problems(missing)
+        return reasons(missing)
 
     async def _fetch_dead_group(self, topic: str) -> DeadGroup:
         route = await self._nameservers.route(topic)
@@ -248,7 +259,10 @@ class DeadLetters:
         known = [queue for queue in read_queues(topic, route) if queue.broker_name in addresses]
         asked = await ask_each({queue: queue for queue in known}, one)
         silent = {queue.broker_name: problem for queue, problem in asked.problems.items()}
-        queues = list(asked.some().values())
+        if not asked.answers:
+            asked.raise_first_error()
+        report_problems(silent)
+        queues = list(asked.answers.values())
         newest = 0
         if any(each.high for each in queues):  # After a restore, only the route may be left.
             state = await self._topics.state(topic)
@@ -257,7 +271,7 @@ class DeadLetters:
                 if (copied_ms := await self._find_newest_behind_copy(each)) is not None:
                     times[each.queue] = copied_ms
             newest = max(times.values(), default=0)
-        problems = reasons({**silent, **headless(route)})
+        problems = reasons(silent) | await self._report_missing()
         return DeadGroup(topic.removeprefix(DLQ_PREFIX), queues, newest, problems)
 
     async def _find_newest_behind_copy(self, dead: DeadQueue) -> int | None:
@@ -466,8 +480,8 @@ class SendBack:
     """Sends dead letters back, and yields a `SentBack` for each; the loop may end at any time.
 
     Messages that the filter skips go on waiting. After an error or a cancellation, at most one
-    message more than those yielded was sent. Raises `OrderedGroup`, `BrokerRefused`, and `NoAnswer`
-    if a message may have been sent.
+    message more than those yielded was sent; `unreported` has its topic if a broker confirmed it.
+    Raises `OrderedGroup`, `BrokerRefused`, and `NoAnswer` if a message may have been sent.
     """
 
     def __init__(
@@ -493,6 +507,7 @@ class SendBack:
         ]
         self._everything = everything
         self._checked: set[str] = set()
+        self.unreported = ""
 
     def __aiter__(self) -> Self:
         return self
@@ -513,6 +528,7 @@ class SendBack:
             if is_included and (self._wanted is None or self._wanted(message)):
                 topic = await self._resend_message(walk.queue, message)
             await self._note_passed(walk, message, is_dead=is_dead, is_sent=bool(topic))
+            self.unreported = ""
             if is_included:
                 return SentBack(message, topic)
         raise StopAsyncIteration
@@ -540,7 +556,12 @@ class SendBack:
         await anyio.sleep_until(self._next_at)
         self._next_at = anyio.current_time() + self._pause_s
         topic = await self._dead_letters.send(queue, message, self._group, self._to)
+        self.unreported = topic
         if self._to == "retry" and queue.address not in self._checked:
-            await self._dead_letters.check_not_dead_again(queue, message, self._group)
+            try:
+                await self._dead_letters.check_not_dead_again(queue, message, self._group)
+            except OrderedGroup:
+                self.unreported = ""  # It is a dead letter again.
+                raise
             self._checked.add(queue.address)
         return topic

@@ -18,6 +18,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.guard import NOT_COUNTED, LossRefused
 from broker_trio.client.admin.loss.wording import describe_uncounted
 from broker_trio.client.admin.offsets import AtTime, Place
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.console.changes import PlannedChange
 from broker_trio.console.render import link
@@ -282,8 +283,8 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
 
     async def work(cluster: Cluster, change: PlannedChange) -> None:
         await refuse_if_more_skipped(cluster, planned)
-        await apply_reset(cluster, planned)
-        change.result = [planned.text]
+        done = await apply_reset(cluster, planned)
+        change.result, change.moves = [done.text], done.tree["queues"]
 
     return PlannedChange(
         _command(visit, "offset reset", group, topic, **options, broker=broker, queue=queue),
@@ -349,7 +350,8 @@ async def _plan_dismiss(visit: Visit) -> PlannedChange:
     target = visit.target
     ids = visit.text("id").split()
     command = _command(visit, "dlq dismiss", group, cause=cause, exact_cause=exact_cause, id=ids)
-    dead = await visit.cluster.admin.dead_letters.of(group)
+    with allow_partial():  # The next line refuses.
+        dead = await visit.cluster.admin.dead_letters.of(group)
     _refuse_if_uncounted(dead.problems)
     wanted = LetterFilter(cause, ids=tuple(ids), exact_cause=exact_cause)
     planning = partial(plan_dismissal, visit.cluster, dead, wanted)
@@ -401,30 +403,26 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
     }
     command = _command(visit, "dlq send-back", group, **options)
     planning = partial(plan_send_back, visit.cluster, request)
-    # To find given ids, the plan reads the dead letters. Without ids it only counts them.
-    planned = await (_read_letters(visit, command, planning) if ids else planning())
+    # To count those that match a filter, the plan reads the dead letters.
+    is_filtered = any(request.letters)
+    with allow_partial():  # The next line refuses.
+        planned = await (_read_letters(visit, command, planning) if is_filtered else planning())
+    _refuse_if_uncounted(planned.dead.problems)
     tally = SendBackTally(group)
     if not planned.wanted:
-        raise BadRequest(f"no dead letter of group {group} waits")
+        raise BadRequest(f"no dead letter of group {group} waits {request.letters.text}".rstrip())
 
     async def work(cluster: Cluster, change: PlannedChange) -> None:
         def advance() -> None:
-            change.progress, change.result = change.progress + 1, tally.lines()
+            change.progress, change.result = tally.sent.total(), tally.lines()
 
-        # These three fields say which letters were sent back or dismissed. If they have changed
-        # since the plan, applying it could send a letter twice, or send a dismissed one.
-        now = await cluster.admin.dead_letters.of(group)
-        before = [(one.place, one.returned, one.dismissed_runs) for one in planned.dead.queues]
-        if [(one.place, one.returned, one.dismissed_runs) for one in now.queues] != before:
-            raise SafetyRefusal(
-                "some of them have been dismissed or sent back since this plan", "plan it again"
-            )
         try:
             await apply_send_back(cluster, planned, tally, advance)
-        except ClientError as error:
+        except (ClientError, Failure) as error:
             failure = failure_of(error, target, changes=True)
             assert isinstance(failure, Failure)
             raise tally.interrupted(failure) from error
+        change.result = tally.lines()
 
     return PlannedChange(
         command,

@@ -12,10 +12,12 @@ from typing import Any, Literal, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import DeadGroup, cause_of, classify_cause, origin_topic
+from broker_trio.client.admin.dead_queue import read_dead_queue
+from broker_trio.client.admin.letter_locks import LettersLocked, lock_letters
 from broker_trio.client.causes import mask_cause
 from broker_trio.model.message import MessageExt
 from broker_trio.model.plurals import counted
-from broker_trio.ops.errors import Failure, after_partial_work
+from broker_trio.ops.errors import Failure, SafetyRefusal, after_partial_work
 from broker_trio.ops.text import span_text
 from broker_trio.ops.views.messages import message_to_json
 
@@ -66,7 +68,7 @@ class SendBackRequest(NamedTuple):
 
 
 class SendBackPlan(NamedTuple):
-    """What a request would do. `wanted`: the most messages that it sends."""
+    """What a request would do. `wanted`: how many messages it sends."""
 
     request: SendBackRequest
     dead: DeadGroup
@@ -105,44 +107,37 @@ class SendBackTally:
 async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBackPlan:
     """Count the dead letters that would be sent back. Changes nothing.
 
-    With `ids`, the letters are read and the count is exact. Otherwise none is read, so the count
-    ignores the filters by cause, topic and tag, and is only an upper limit.
+    With a filter the letters are read, so the count is always exact.
     """
     dead = await cluster.admin.dead_letters.of(request.group)
     waiting = dead.total if request.everything else dead.waiting
+    tree: dict[str, Any] = {"group": request.group, "waiting": waiting}
+    matching = waiting
+    ids: list[str] = []
+    if any(request.letters):
+        matching = 0
+
+        def count(letter: MessageExt) -> None:
+            nonlocal matching
+            matching += 1
+            if request.ids:
+                ids.append(letter.message_id)
+
+        await visit_letters(cluster, dead, request.letters, count, request.everything)
+    wanted = min(matching, request.limit or matching)
+    where = "its retry topic" if request.to == "retry" else "its messages’ own topics"
+    text = f"{counted(wanted, 'dead letter')} of group {request.group} would go to {where}"
     if request.ids:
-        return await _plan_by_ids(cluster, request, dead, waiting)
-    wanted = min(waiting, request.limit or waiting)
-    text = (
-        f"up to {counted(wanted, 'dead letter')} of group {request.group} would go to its "
-        f"{'retry topic' if request.to == 'retry' else 'messages’ own topics'}, "
-        f"in {span_text(wanted / request.per_s)} at {request.per_s:g} a second"
-    )
+        text += f": {', '.join(ids[:wanted])}"
+        request = request._replace(limit=wanted)
+    else:
+        text += f", in {span_text(wanted / request.per_s)} at {request.per_s:g} a second"
+        if matching < waiting:
+            text += f"; {waiting - matching} do not match, and are left as they are"
     text += "".join(f"; not counted: {name} ({why})" for name, why in dead.problems.items())
     if any(request.letters):
-        text += "; those that do not match are skipped, and go on waiting"
-    return SendBackPlan(request, dead, wanted, {"group": request.group, "waiting": waiting}, text)
-
-
-async def _plan_by_ids(
-    cluster: Cluster, request: SendBackRequest, dead: DeadGroup, waiting: int
-) -> SendBackPlan:
-    found: list[str] = []
-    await visit_letters(
-        cluster,
-        dead,
-        request.letters,
-        lambda letter: found.append(letter.message_id),
-        request.everything,
-    )
-    found = found[: request.limit]
-    where = "its retry topic" if request.to == "retry" else "its messages’ own topics"
-    text = (
-        f"{counted(len(found), 'dead letter')} of group {request.group} would go to {where}: "
-        f"{', '.join(found)}"
-    )
-    tree = {"group": request.group, "waiting": waiting, "matching": len(found)}
-    return SendBackPlan(request._replace(limit=len(found)), dead, len(found), tree, text)
+        tree["matching"] = wanted
+    return SendBackPlan(request, dead, wanted, tree, text)
 
 
 async def visit_letters(
@@ -207,20 +202,50 @@ async def apply_send_back(
     tally: SendBackTally,
     advance: Callable[[], None] = lambda: None,
 ) -> None:
-    """Send the dead letters back. `tally` is accurate even after a failure or a cancellation."""
+    """Send the dead letters back. `tally` is accurate even after a failure or a cancellation.
+
+    Raises `SafetyRefusal` if another send-back is running, or if the plan is out of date.
+    """
+    try:
+        async with lock_letters(cluster.calls, plan.dead.queues):
+            await _refuse_if_changed(cluster, plan.dead)
+            await _send_all(cluster, plan, tally, advance)
+    except LettersLocked as error:
+        advice = "wait until that has ended, or stop it; one that was killed ends after a minute"
+        raise SafetyRefusal(str(error), advice) from error
+
+
+async def _refuse_if_changed(cluster: Cluster, dead: DeadGroup) -> None:
+    """Refuse a plan that could send a letter twice, or send one that was dismissed since."""
+    for planned in dead.queues:
+        offsets = cluster.admin.offsets
+        now = await read_dead_queue(cluster.calls, offsets, planned.queue, planned.address)
+        if now._replace(low=planned.low, high=planned.high) != planned:
+            text = "some of them have been dismissed or sent back since this plan"
+            raise SafetyRefusal(text, "plan it again")
+
+
+async def _send_all(
+    cluster: Cluster, plan: SendBackPlan, tally: SendBackTally, advance: Callable[[], None]
+) -> None:
     request = plan.request
     dead_letters = cluster.admin.dead_letters
-    attempts = await dead_letters.attempts_max(request.group)
-    fits = filter_of(request.letters, attempts)
-    async for each in dead_letters.send_back(
+    fits = filter_of(request.letters, await dead_letters.attempts_max(request.group))
+    sending = dead_letters.send_back(
         plan.dead, per_s=request.per_s, to=request.to, wanted=fits, everything=request.everything
-    ):
-        tally.passed += not each.topic and not request.ids
-        if each.topic:
-            tally.sent[each.topic] += 1
-        advance()
-        if tally.sent.total() == request.limit:
-            return
+    )
+    try:
+        async for each in sending:
+            tally.passed += not each.topic and not request.ids
+            if each.topic:
+                tally.sent[each.topic] += 1
+                advance()
+            if tally.sent.total() == request.limit:
+                return
+    finally:
+        if sending.unreported:
+            tally.sent[sending.unreported] += 1
+            advance()
 
 
 def filter_of(wanted: LetterFilter, attempts: int) -> Callable[[MessageExt], bool] | None:

@@ -17,7 +17,7 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.actions.lite_resets import is_lite_group
-from broker_trio.ops.actions.offsets import ResetPlan, move_to_json, when_text
+from broker_trio.ops.actions.offsets import ResetPlan, count_plan, when_text
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.events import (
@@ -92,10 +92,11 @@ async def plan_undo(cluster: Cluster, group: str, *, accept_incomplete: bool = F
         "reset_at_ms": last.at_ms,
         "reset_by": sender,
         "incomplete": gaps,
-        "queues": [{"topic": move.queue.topic, **move_to_json(move)} for move in moves],
     }
-    text = f"undo {what} in {', '.join(topics)}: {_describe_moves(moves, targets)}"
-    return ResetPlan(group, moves, tree, "; ".join([text, *gaps]), operation_id=UNDO)
+    heading = f"undo {what} in {', '.join(topics)}: "
+    notes = (*_describe_limits(moves, targets), *gaps)
+    plan = ResetPlan(group, moves, tree, "", operation_id=UNDO, heading=heading, notes=notes)
+    return await count_plan(cluster, plan)
 
 
 async def _read_brokers(cluster: Cluster, *, since_ms: int) -> list[ServerTimeline]:
@@ -192,17 +193,16 @@ async def _plan_moves(
     return moves
 
 
-def _describe_moves(moves: list[Move], targets: dict[MessageQueue, int | None]) -> str:
-    again = sum(move.again for move in moves)
-    skipped = sum(move.skipped for move in moves)
-    text = f"{again} messages to be consumed again, {skipped} to be skipped"
+def _describe_limits(moves: list[Move], targets: dict[MessageQueue, int | None]) -> list[str]:
+    """Say where the old offsets cannot be restored."""
+    notes = []
     deleted = 0
     for move in moves:
         target = targets[move.queue]
         if target is not None:
             deleted += max(move.low - target, 0)
     if deleted:
-        text += f"; {deleted} messages are deleted and cannot come back"
+        notes.append(f"{deleted} messages are deleted and cannot come back")
     if None in targets.values():
-        text += "; queues in which the group had no offset go to their first message"
-    return text
+        notes.append("queues in which the group had no offset go to their first message")
+    return notes

@@ -16,7 +16,7 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Replica
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.groups import is_hidden
-from broker_trio.client.admin.problems import listed
+from broker_trio.client.admin.problems import BrokerAbsent, listed
 from broker_trio.client.errors import NoRoute
 from broker_trio.model.group import is_paused
 from broker_trio.ops.connection.advice import next_command
@@ -91,6 +91,8 @@ async def apply_pause(cluster: Cluster, target: ClusterTarget, plan: PausePlan) 
     # A broker that has only slaves was not asked. Count it as failed, so that `done` raises.
     for name in {one.broker_name for one in replicas} - asked.answers.keys():
         asked.problems.setdefault(name, NoRoute("", f"broker {name} has no master now"))
+    for name in await cluster.admin.brokers.absent():
+        asked.problems.setdefault(name, BrokerAbsent(name))
     for name in foreign:
         del asked.problems[name]  # there is no pause to end
     brokers = list(asked.done())

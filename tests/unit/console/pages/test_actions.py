@@ -60,6 +60,7 @@ async def test_send_back_sends_one_cause_and_refuses_a_stale_plan(web, cluster, 
     plan, stale = [await web.plan("send-back", group="billing", cause="price") for _ in range(2)]
     text = (await typed(plan, code=3)).stderr.splitlines()[0].partition("nothing done yet: ")[2]
     assert f"Nothing is done yet. {text} The same" in plan.text
+    assert text.startswith("2 dead letters of group billing would go")
     assert "2 dead letters of billing sent back" in (await web.confirm(plan)).text
     assert "sent back since this plan" in (await web.confirm(stale)).text
     assert len(rocketmq.messages("%RETRY%billing")) == 2
