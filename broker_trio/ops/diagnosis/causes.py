@@ -5,7 +5,7 @@ The checks in judge.py and its neighbours each yield `GroupCause`s, which become
 """
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, Literal, NamedTuple
 
 from broker_trio.model.plurals import counted
@@ -74,7 +74,8 @@ class Diagnosis(NamedTuple):
 
     `unchecked`: what could not be checked, and why. `holders`: the client id that holds each queue.
     `evidence`: what shows that the group consumes, if anything does. `balances`: for each topic,
-    its messages counted by their state in the group, such as waiting, done or dead.
+    its messages counted by their state in the group, such as waiting, done or dead. `missed`: the
+    brokers that could not be asked, with the reason. Any of them may have its retries or messages.
     """
 
     group: str
@@ -85,6 +86,7 @@ class Diagnosis(NamedTuple):
     holders: dict[MessageQueue, str]
     evidence: str = ""
     balances: tuple[Balance, ...] = ()
+    missed: Mapping[str, str] = {}
 
     @property
     def level(self) -> Literal["ok", "info", "warn", "fail"]:
@@ -96,14 +98,16 @@ class Diagnosis(NamedTuple):
 
     @property
     def healthy(self) -> bool:
-        """Whether there is evidence that the group consumes, and no check found a problem."""
-        return bool(self.evidence) and not self.problem_count
+        """Whether there is evidence that the group consumes, and no problem or missed broker."""
+        return bool(self.evidence) and not self.problem_count and not self.missed
 
     @property
     def summary(self) -> str:
         """The verdict in one sentence."""
         if self.problem_count:
             verdict = f"has {counted(self.problem_count, 'problem')}"
+        elif self.missed:
+            verdict = f"has no known problem, but {', '.join(self.missed)} could not be asked"
         elif not self.evidence:
             verdict = "has no known problem, but nothing shows yet that it consumes"
         elif self.unchecked:

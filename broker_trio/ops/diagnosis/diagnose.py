@@ -13,6 +13,7 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.groups import is_hidden
 from broker_trio.client.admin.offsets import Lag
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.errors import ClientError
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
@@ -41,7 +42,10 @@ async def diagnose(
     """
     facts = GroupFacts(group, wall_ms(), stuck_s)
     gathering = Gathering(cluster, facts, observe_s)
-    await gathering.run()
+    with allow_partial() as omissions:  # A diagnosis is wanted most when a broker is missed.
+        await gathering.run()
+    facts.missed_brokers = omissions.brokers
+    facts.unchecked += [one.text for one in omissions if one.kind != "broker"]
     found = judge(facts)
     # No master has the group. That is an error only if no other cause explains it.
     if gathering.unknown is not None and not found.problem_count:
@@ -58,13 +62,16 @@ async def diagnose_worst(
     Stuck groups come first, then those with the most lag. Raises `ClientError`, also if a master
     does not respond, because each diagnosis would wait for that master.
     """
-    lags = await cluster.admin.offsets.everything()
-    for name, problem in next((lag.problems for lag in lags.values()), {}).items():
+    with allow_partial() as omissions:
+        lags = await cluster.admin.offsets.everything()
+    for name, problem in omissions.brokers.items():
         raise ClientError(f"no response from {name}: {problem}")
     behind = [lag for lag in lags.values() if lag.messages and not is_hidden(lag.group)]
     worst = {lag.group: lag.group for lag in sorted(behind, key=urgency, reverse=True)[:count]}
     asked = await ask_each(worst, lambda name: diagnose(cluster, target, name, observe_s=observe_s))
-    found = list(asked.some().values())
+    if not asked.answers:
+        asked.raise_first_error()
+    found = list(asked.answers.values())  # The others count as not diagnosed.
     return found, len(behind) - len(found)
 
 

@@ -110,6 +110,8 @@ class GroupFacts:
 
     slaves_only: dict[str, list[str]] = field(default_factory=dict)
     """By broker name, the addresses of its slaves, where no master is registered."""
+    absent_brokers: list[str] = field(default_factory=list)  # no replica is registered
+    missed_brokers: dict[str, str] = field(default_factory=dict)  # by any request, and why
     silent_masters: dict[str, str] = field(default_factory=dict)  # by broker name, the error
     # the group's settings, by broker name
     configs: dict[str, SubscriptionGroupConfig] = field(default_factory=dict)
@@ -184,7 +186,7 @@ class GroupFacts:
 
     @property
     def is_broadcast(self) -> bool:
-        return self.online is not None and self.online.message_model == "BROADCASTING"
+        return self.online is not None and self.online.is_broadcasting
 
     @property
     def is_popped(self) -> bool:

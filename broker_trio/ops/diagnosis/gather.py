@@ -33,11 +33,13 @@ from msgspec.structs import replace
 
 from broker_trio.client.admin.accounts.accounts import is_foreign
 from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.connections import Member
 from broker_trio.client.admin.dead_letters import cause_of
 from broker_trio.client.admin.loss.pending import PendingCounts
-from broker_trio.client.admin.problems import NoSuchGroup
+from broker_trio.client.admin.partial import report_problems
+from broker_trio.client.admin.problems import BrokerAbsent, NoSuchGroup
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.consume.received import NOT_USERS
 from broker_trio.client.consume.sql_filter import SqlFilter
@@ -149,6 +151,9 @@ class Gathering:
         for one in replicas:
             if one.broker_name not in masters:
                 facts.slaves_only.setdefault(one.broker_name, []).append(one.address)
+        facts.absent_brokers = await admin.brokers.absent()
+        report_problems(find_headless(replicas))
+        report_problems({name: BrokerAbsent(name) for name in facts.absent_brokers})
         if masters or not facts.slaves_only:
             await self._group(masters)
 
@@ -165,7 +170,9 @@ class Gathering:
         async def offsets() -> None:
             lag = await admin.offsets.lag(facts.group)
             facts.offsets = lag.queues
-            facts.silent_masters = lag.problems
+            facts.silent_masters = {
+                name: why for name, why in lag.problems.items() if name in masters
+            }
             facts.balances = lag.balances
             facts.consumed_per_s = lag.consumed_per_s
 
@@ -177,6 +184,7 @@ class Gathering:
             if isinstance(problem, AccessRefused) or not masters:
                 raise problem
             facts.silent_masters = dict.fromkeys(masters, str(problem))
+        report_problems(facts.silent_masters)
         self._masters = {
             name: at for name, at in masters.items() if name not in facts.silent_masters
         }
@@ -221,13 +229,14 @@ class Gathering:
             {address: address for address in hosts.nameservers},
             lambda address: hosts.facts(address, lambda: facts.now_ms),
         )
-        with self._note_failed_check("consumers that have reached no broker"):
-            for response in filter(None, asked.some().values()):
-                for peer, topics in (response[0].unknown_topics or {}).items():
-                    if retry_topic(facts.group) in topics:
-                        own = (t for t in topics if not (is_retry(t) or is_system_topic(t)))
-                        facts.unseen[peer] = sorted(own)
-                self._note_proxies_misses(response[0])
+        for address, problem in asked.problems.items():
+            facts.unchecked.append(f"consumers that have reached only {address}: {problem}")
+        for response in filter(None, asked.answers.values()):
+            for peer, topics in (response[0].unknown_topics or {}).items():
+                if retry_topic(facts.group) in topics:
+                    own = (t for t in topics if not (is_retry(t) or is_system_topic(t)))
+                    facts.unseen[peer] = sorted(own)
+            self._note_proxies_misses(response[0])
 
     def _note_proxies_misses(self, nameserver: HostFacts) -> None:
         """Note unknown topics that a proxy has asked for, perhaps for a client of this group.
@@ -574,6 +583,6 @@ class Gathering:
         facts = self._facts
         if facts.stalled_s:
             with self._note_failed_check("barred topics"):
-                tables = (await self._admin.groups.tables()).some().values()
+                tables = (await self._admin.groups.tables()).partial().values()
                 barred = {topic for one in tables for topic in one.barred.get(facts.group, ())}
                 facts.barred = sorted(barred & {queue.topic for queue in facts.stalled_s})

@@ -102,6 +102,7 @@ def judge(facts: GroupFacts) -> Diagnosis:
         dict(sorted(facts.holders.items())),
         health_evidence(facts),
         tuple(shown_balances(facts.balances)),
+        facts.missed_brokers,
     )
 
 
@@ -112,7 +113,9 @@ def no_master(facts: GroupFacts) -> Iterator[GroupCause]:
     """Report the group's brokers that lack a master; any such broker if no route is known."""
     routes = [topic.route for topic in facts.topics.values() if topic.route is not None]
     used = {data.broker_name for route in routes for data in route.broker_datas}
+    used |= {name for route in routes for name in route.key_queues or ()}
     reasons = {
+        **dict.fromkeys(facts.absent_brokers, "no replica is registered"),
         **{
             name: f"only slaves are registered: {listed(at)}"
             for name, at in facts.slaves_only.items()

@@ -57,9 +57,13 @@ def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
     for queue in sorted(one for one in facts.stalled_s if not facts.offsets[one].is_popped):
         holder = holders.get(queue)
         progress = facts.offsets[queue]
-        # Go by the broker's offsets, since Java's report omits the message in an ordered handler.
-        is_fetched = progress.pull_offset > progress.consumer_offset and queue in facts.heads
-        own = facts.reports[holder].mq_table[queue].commit_offset if holder else -1
+        held = facts.reports[holder].mq_table[queue] if holder else None
+        own = -1 if held is None else held.commit_offset
+        # Either may miss the fetch: a new master has not seen it, and Java's report omits the
+        # message in an ordered handler.
+        is_cached = held is not None and held.cached_msg_count > 0
+        is_pulled = progress.pull_offset > progress.consumer_offset
+        is_fetched = (is_pulled or is_cached) and queue in facts.heads
         if holder and 0 <= own < progress.consumer_offset:
             yield ignored_reset(facts, queue, members[holder], own)
         elif holder and is_fetched and facts.reports[holder].properties.get(ORDERED) == "true":

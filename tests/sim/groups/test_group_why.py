@@ -27,6 +27,7 @@ from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.simulated import simulated
 from tests.simulator.cluster.cluster import SMALL, SimCluster
 from tests.simulator.cluster.pair import TWO_DISKS, Pair
+from tests.simulator.cluster.pair_operator import Operator
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium
@@ -266,6 +267,35 @@ async def test_the_advised_reset_skips_only_the_blocking_message(cluster: SimClu
         await apply_reset(asking(mq), plan)
     await until(lambda: "next" in member.bodies)
     assert (await why(cluster)).healthy
+
+
+@simulated(41)
+async def test_a_blocked_queue_is_still_blocked_after_a_failover(world: World) -> None:
+    """The new master has not seen the member fetch the message."""
+    pair = Pair(world, TWO_DISKS)
+    await pair.start()
+    await pair.wait_healthy()
+    await create(pair, 1)
+    await reading(pair, ordered=True, fail={"bad": 999}, suspend_s=5.0)
+    await send(pair, ["bad", "next"], ordering_key="k")
+    await trio.sleep(10)
+    await pair.end("b0")
+    await trio.sleep(10)
+    await Operator(pair).promote("b1")
+    await trio.sleep(3 * STUCK_S)
+    assert only(await why(pair), "blocked_queue", "fail").blocking is not None
+
+
+@simulated(42, brokers=2)
+async def test_a_group_is_not_healthy_while_one_of_its_brokers_is_gone(cluster: SimCluster) -> None:
+    await create(cluster)
+    await reading(cluster)
+    assert (await why(cluster)).healthy
+    await cluster.end("b1")
+    await trio.sleep(STUCK_S)
+    found = await why(cluster)
+    assert (found.healthy, list(found.missed)) == (False, ["b1"])
+    assert "broker b1 has no working master" in found.causes[0].text
 
 
 async def skip_blocking_message(cluster: SimCluster) -> None:

@@ -179,7 +179,7 @@ def test_group_why_prints_cause_evidence_and_a_command_that_works(cluster: Live)
     cluster.run("message", "send", "early", "x")
     with blocking.connect(cluster.nameservers) as mq, mq.subscribe("early", group="late"):
         summary, balance, _, cause, evidence, advice = cluster.run(
-            "group", "why", "late"
+            "group", "why", "late", code=1
         ).stdout.splitlines()
         assert summary == "group late has 1 problem: 1 member online, a lag of 0 messages"
         assert (
@@ -193,7 +193,7 @@ def test_group_why_prints_cause_evidence_and_a_command_that_works(cluster: Live)
         assert skips == "skipped in early: 1 stored before the group started"
         assert evidence.endswith("it started at offset 1")
         cluster.run(*shlex.split(advice)[2:], "--yes")
-        tree = cluster.json("group", "why", "late")
+        tree = cluster.json("group", "why", "late", code=1)
         assert (tree["healthy"], tree["causes"]) == (False, []), "it has acknowledged nothing"
         assert [(one["stored"], one["skipped"]) for one in tree["balances"]] == [(1, 0)]
         assert "early" in {one["topic"] for one in tree["holders"]}

@@ -39,7 +39,8 @@ async def run_json(rocketmq, command):
 
 async def test_group_needs_no_attention_until_its_next_dead_letter(web, cluster, rocketmq, mq):
     async def is_warned_of():
-        causes = (await run_json(rocketmq, "group why billing"))["causes"]
+        why = await command_at(rocketmq, "group", "why", "billing", "--json", code=1)
+        causes = json.loads(why.stdout)["causes"]  # It is never healthy, since it has no member.
         is_diagnosed = "dead_letters" in [cause["kind"] for cause in causes]
         assert is_diagnosed == ("dead letters" in (await web.get("/groups")).text)
         return is_diagnosed
@@ -147,3 +148,16 @@ async def test_row_of_a_cause_acts_only_on_its_own_letters(web, cluster, action)
     await web.confirm(plan)
     waiting = await cluster.admin.dead_letters.peek("billing", 10)
     assert [cause_of(one) for one in waiting] == others
+
+
+@pytest.mark.slow
+@pytest.mark.rocketmq(brokers=2)
+async def test_nothing_is_done_with_dead_letters_while_a_broker_is_gone(web, cluster, rocketmq):
+    await dead_letters(cluster, CAUSES)
+    await rocketmq.stop_broker("broker-b")
+    for action in ("dismiss", "send-back"):
+        refused = await web.plan(action, group="billing")
+        assert "broker-b" in refused.text
+        assert "Nothing is done yet" not in refused.text
+    for command in ("dlq list", "dlq export billing", "dlq dismiss billing --yes"):
+        assert "broker-b" in (await command_at(rocketmq, *command.split(), code=1)).stderr
