@@ -27,13 +27,16 @@ from broker_trio.broker.produce.repeats import Repeats
 from broker_trio.broker.tables import live_settings
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.live_settings import LiveSettings
-from broker_trio.client.admin import dead_letters
+from broker_trio.client.admin import dead_letters, verdicts
 from broker_trio.client.admin.loss import moved_keys
+from broker_trio.client.admin.tracks import MessageTracker
 from broker_trio.client.errors import NotDurable
 from broker_trio.client.produce.delivery import Deliveries
 from broker_trio.client.produce.incomplete import IncompleteSends
 from broker_trio.model.codes import ResponseCode
 from broker_trio.namesrv.routes.key_queues import KeyQueueTable
+from broker_trio.ops.actions import dead_letters as send_backs
+from broker_trio.ops.actions import offsets as resets
 from tests.sim.mixed.mixed_steps import read_plan, take_steps
 from tests.simulator import command
 from tests.simulator.checkers.verdict import Violation, WrongFigure
@@ -147,6 +150,21 @@ POPPING = """
     send 1 tagged red, plain; handlers always fail
     wait 1 s
     send 1 tagged red, plain; handlers succeed
+"""
+TRACKING = """
+    broker-a is a single broker
+    an operator tracks messages from now on, and checks counts at the end
+    a member joins billing: pull, filter *
+    send 2 tagged red, plain; handlers reject them
+    send 2 tagged blue, plain; handlers reject them
+    send 4 tagged red, plain; handlers succeed
+"""
+TRACKING_RETRIES = """
+    broker-a is a single broker
+    an operator tracks messages from now on, and checks counts at the end
+    a member joins billing: pull, filter *
+    send 1 tagged red, plain; handlers always fail
+    wait 20 s
 """
 FLOODING = """
     broker-a is a single broker with ASYNC_FLUSH
@@ -391,6 +409,28 @@ def a_reservation_never_ends(patch):
     patch.setattr("broker_trio.broker.pop.taking.PopTaker._take_ready", lambda *_: None)
 
 
+def an_offset_proves_consumption(patch):
+    patch.setattr(MessageTracker, "_list_last_copies", lambda *_: [])
+
+
+def no_verdict_is_ever_known(patch):
+    patch.setattr(verdicts, "judge_passed", lambda *_: verdicts.Finding("unknown"))
+
+
+def a_plan_ignores_its_filter(patch):
+    visit = send_backs.visit_letters
+
+    def visit_all(cluster, dead, _wanted, *others):
+        return visit(cluster, dead, send_backs.LetterFilter(), *others)
+
+    patch.setattr(send_backs, "visit_letters", visit_all)
+
+
+def a_running_group_is_counted(patch):
+    count = resets.count_plan
+    patch.setattr(resets, "count_plan", lambda cluster, plan, **_: count(cluster, plan))
+
+
 def dead_letters_are_not_counted(patch):
     patch.setattr(dead_letters.DeadQueue, "waiting", 0)
 
@@ -445,6 +485,10 @@ def no_sender_waits(patch):
         (a_dead_letter_is_not_stored, POPPING, "I46"),
         (a_reservation_never_ends, POPPING, "I47"),
         (dead_letters_are_not_counted, POPPING, "I48"),
+        (an_offset_proves_consumption, TRACKING_RETRIES, "I48"),
+        (no_verdict_is_ever_known, TRACKING, "I48"),
+        (a_plan_ignores_its_filter, TRACKING, "I48"),
+        (a_running_group_is_counted, TRACKING, "I48"),
         (filtered_messages_count_as_done, FILTERING, "I48"),
         (a_group_has_no_tags, DEPLOYING, "I46"),
         (a_rollback_stops_no_tag, ROLLING_BACK, "I46"),

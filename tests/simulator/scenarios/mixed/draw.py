@@ -181,7 +181,8 @@ def draw_plan(seed: int) -> MixedPlan:
     plan = StepDrawer(rng, features + _draw_lite_features(seed)).draw()
     for insert in (_insert_damages, _insert_retention_steps, _insert_firewall, _insert_flood):
         plan = insert(plan, seed)
-    return _insert_keeping(_insert_deployment(plan, seed), seed)
+    plan = _insert_keeping(_insert_deployment(plan, seed), seed)
+    return plan._replace(steps=(MixedStep(StepVerb.TRACK, is_at_once=True), *plan.steps))
 
 
 def _insert_keeping(plan: MixedPlan, seed: int) -> MixedPlan:

@@ -28,6 +28,7 @@ from tests.simulator.scenarios.features.run import client_on
 from tests.simulator.scenarios.mixed import producer
 from tests.simulator.scenarios.mixed.checks import MixedChecks
 from tests.simulator.scenarios.mixed.cluster import MixedCluster
+from tests.simulator.scenarios.mixed.count_checks import CountChecks
 from tests.simulator.scenarios.mixed.draw import draw_plan
 from tests.simulator.scenarios.mixed.faults import FAULTS, MixedFaults
 from tests.simulator.scenarios.mixed.flood import MixedFlood
@@ -56,6 +57,7 @@ from tests.simulator.scenarios.mixed.steps import (
     MixedStep,
     StepVerb,
 )
+from tests.simulator.scenarios.mixed.track_checks import TrackChecks
 
 GAP_S: Final = 0.25  # between two steps, so that most meet a send or a handler
 JOIN_S: Final = 5.0
@@ -142,6 +144,9 @@ class MixedRun:
         self._retention = RetentionOperator(desk, self._disks)
         self._tasks = tasks
         self._checks = MixedChecks(operator.admin, cluster, self._model, self._members)
+        self._tracks = TrackChecks(operator.admin, self._model, cluster.world.rng("tracking"))
+        self._counts = CountChecks(desk)
+        self._tracking: trio.CancelScope | None = None
         self._deployments = DeploymentOperator(desk, self._checks.check_delivery)
 
     async def take_all(self, plan: MixedPlan) -> PassedRun:
@@ -171,6 +176,8 @@ class MixedRun:
             await self._check()
         if self._checks.wrong_figure is not None:
             raise self._checks.wrong_figure
+        if self._tracking is not None:
+            await self._end_tracking(self._tracking)
         self._cluster.world.calm = True
         messages = self._model.messages.values()
         acknowledged = sum(message.is_acknowledged for message in messages)
@@ -184,12 +191,30 @@ class MixedRun:
             faults=self._faults.count,
         )
 
+    async def _begin_tracking(self) -> None:
+        async def track(task_status: trio.TaskStatus[trio.CancelScope]) -> None:
+            with trio.CancelScope() as scope:
+                task_status.started(scope)
+                await self._tracks.keep_tracking()
+
+        self._tracking = await self._tasks.start(track)
+
+    async def _end_tracking(self, tracking: trio.CancelScope) -> None:
+        tracking.cancel()
+        await self._tracks.check_at_end()
+        self._cluster.world.log("verdicts", str(dict(self._tracks.seen)))
+        if self._tracks.wrong_figure is not None:
+            raise self._tracks.wrong_figure
+        for group in self._model.groups.values():
+            await self._counts.check(group)
+
     async def _take(self, step: MixedStep) -> None:
         of_cluster: dict[StepVerb, Callable[[], Awaitable[object]]] = {
             StepVerb.OTHER_TRAFFIC: partial(self._producer.fill_segments, self._cluster.in_service),
             StepVerb.SEPARATE_ZONES: partial(self._cluster.separate_zones, step.broker),
             StepVerb.WAIT: partial(trio.sleep, step.seconds),
             StepVerb.CHECK: self._check,
+            StepVerb.TRACK: self._begin_tracking,
             StepVerb.LOSE_MASTER: partial(self._lose_master, step.broker),
             StepVerb.JOIN: partial(self._join, step),
             StepVerb.JOIN_LATE: partial(self._join_late, step),

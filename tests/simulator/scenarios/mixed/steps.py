@@ -126,6 +126,7 @@ class StepVerb(StrEnum):
     REPAIR = "wait for all repairs"
     CHECK = "wait for all repairs, and check"
 
+    TRACK = "an operator tracks messages from now on, and checks counts at the end"
     JOIN = "a member joins {group}: {kind}, filter {tag}"
     STOP = "the members of {group} stop"
     CRASH = "a member of {group} crashes"
