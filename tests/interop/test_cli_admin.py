@@ -185,7 +185,7 @@ def test_dead_letters_are_counted_and_come_back_to_a_java_consumer(
     cause = "no stock" if cluster.name == "ours" else "given up by the consumer"
     assert commands.json("dlq", "count", group)["counts"] == [{"cause": cause, "messages": 1}]
     assert commands.json("dlq", "peek", group)["origin_topic"] == topic
-    assert "up to 1 dead letter" in commands.run("dlq", "send-back", group, code=3).stderr
+    assert "yet: 1 dead letter" in commands.run("dlq", "send-back", group, code=3).stderr
     assert commands.json("dlq", "send-back", group, "--yes")["sent"] == 1
     got = driver.ask(cluster, "got", group, count=COUNT + 1)
     again = [each for each in got if each["body"] == "m0"]

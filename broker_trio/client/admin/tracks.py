@@ -11,8 +11,8 @@ earlier one just as if its handler had succeeded. So only the last record tells 
 "consumed" needs a complete search for later ones. verdicts.py judges a record in a queue.
 """
 
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple, Protocol, final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
@@ -24,7 +24,7 @@ from broker_trio.client.admin.offsets import NONE, Lag, Offsets
 from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.verdicts import (
     NOT_RECORDED,
-    Finding,
+    RecordOutcome,
     Verdict,
     judge_filter,
     judge_in_queue,
@@ -37,12 +37,10 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.lite import lite_position
 from broker_trio.model.message import OUR_DLQ_MOVED_FROM, PROPERTY_REAL_TOPIC, MessageExt
 from broker_trio.model.route import MessageQueue
+from broker_trio.model.subscription import SubscriptionData
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.lite.listing import ListLiteTopicsRequestHeader, LiteTopicList
 from broker_trio.wire.pop.bodies import LeaseList
-
-if TYPE_CHECKING:
-    from broker_trio.client.admin.connections import ConsumerGroup
 
 DELAY_TOPICS: Final = (names.SCHEDULE_TOPIC, names.TIMER_TOPIC)
 FOUND_MAX: Final = 64  # records that a broker returns for one key
@@ -63,6 +61,19 @@ class Track(NamedTuple):
     verdict: Verdict
     place: int
     detail: str = ""
+
+
+class OnlineMembers(Protocol):
+    """What a group's members want. `ConsumerGroup` of connections.py implements it."""
+
+    @property
+    def subscriptions(self) -> Mapping[str, SubscriptionData]: ...
+
+    @property
+    def disagreement(self) -> str | None: ...
+
+    @property
+    def is_broadcasting(self) -> bool: ...
 
 
 class LocatedRecord(NamedTuple):
@@ -100,7 +111,7 @@ class MessageTracker:
     """Finds the verdict on one message in one group, whose members are `online`."""
 
     def __init__(
-        self, sources: TrackSources, message: MessageExt, group: str, online: "ConsumerGroup | None"
+        self, sources: TrackSources, message: MessageExt, group: str, online: OnlineMembers | None
     ) -> None:
         self._sources = sources
         self._message = message
@@ -116,33 +127,33 @@ class MessageTracker:
     async def track(self) -> Track:
         """Raises `NotAllowed` if the account may not inspect the group."""
         try:
-            finding = await self._judge()
+            outcome = await self._judge()
         except NotAllowed:
             raise
         except ClientError as error:
-            finding = Finding("unknown", str(error))
-        details = [finding.detail]
+            outcome = RecordOutcome("unknown", str(error))
+        details = [outcome.detail]
         if self._online is not None and self._online.disagreement:
             details.append(f"its members disagree: {self._online.disagreement}")
-        return Track(self._group, finding.verdict, self._place, "; ".join(filter(None, details)))
+        return Track(self._group, outcome.verdict, self._place, "; ".join(filter(None, details)))
 
-    async def _judge(self) -> Finding:
+    async def _judge(self) -> RecordOutcome:
         if self._online is not None and self._online.is_broadcasting:
-            return Finding("unknown", "its members broadcast, and keep their own offsets")
+            return RecordOutcome("unknown", "its members broadcast, and keep their own offsets")
         search = await self._search()
         for _ in range(ROUNDS_MAX):
-            finding = await self._judge_records(search)
-            is_unsearchable = finding.verdict == "unknown" and search.problem
-            if is_unsearchable or finding.verdict not in {"consumed", "passed", "unknown"}:
-                return finding
+            outcome = await self._judge_records(search)
+            is_unsearchable = outcome.verdict == "unknown" and search.problem
+            if is_unsearchable or outcome.verdict not in {"consumed", "passed", "unknown"}:
+                return outcome
             # A handler may have failed since the search. Its group has then passed the record that
             # was judged, and a later one exists.
             judged, search = search, await self._search()
             if judged.records == search.records:
-                return finding
-        return Finding("unknown", "it is being retried right now")
+                return outcome
+        return RecordOutcome("unknown", "it is being retried right now")
 
-    # -- finding the records -----------------------------------------------------------------------
+    # -- outcome the records -----------------------------------------------------------------------
 
     async def _search(self) -> RecordSearch:
         """Ask every broker, since some clients send a retry to any. A new topic has no route."""
@@ -220,27 +231,29 @@ class MessageTracker:
 
     # -- judging them ------------------------------------------------------------------------------
 
-    async def _judge_records(self, search: RecordSearch) -> Finding:
+    async def _judge_records(self, search: RecordSearch) -> RecordOutcome:
         tracked = await self._locate(search)
         lag = await self._read_lag(self._message.topic)
         progress = lag.queues.get(tracked.queue)
         if progress is not None and lag.lite_parent != self._message.topic:
             self._place = progress.consumer_offset
         if copies := self._list_last_copies(search.records):
-            finding = _choose([await self._judge_copy(one, lag) for one in copies], OF_COPIES)
+            outcome = _choose([await self._judge_copy(one, lag) for one in copies], OF_COPIES)
         else:
             others = [one for one in search.records if not self._is_tracked(one)]
-            findings = [await self._judge_original(one, lag) for one in (tracked, *others)]
-            finding = _choose(findings, OF_DUPLICATES)
+            outcomes = [await self._judge_original(one, lag) for one in (tracked, *others)]
+            outcome = _choose(outcomes, OF_DUPLICATES)
         # If the search has a gap, a later record may lie in it. The balance can rule that out.
-        if search.problem and (copies or finding.verdict == "consumed"):
-            if finding.verdict != "consumed":
+        if search.problem and (copies or outcome.verdict == "consumed"):
+            if outcome.verdict != "consumed":
                 doubt = f"later records may be missing: {search.problem}"
-                return finding._replace(detail="; ".join(filter(None, (finding.detail, doubt))))
+                return outcome._replace(detail="; ".join(filter(None, (outcome.detail, doubt))))
             states = ("retrying", "dead") if search.may_lack_letters else ("retrying",)
             if not all(self._has_none(lag, state) for state in states):
-                return Finding("unknown", f"its retries cannot be looked up: {search.problem}")
-        return finding
+                return RecordOutcome(
+                    "unknown", f"its retries cannot be looked up: {search.problem}"
+                )
+        return outcome
 
     async def _read_lag(self, topic: str) -> Lag:
         with allow_partial():  # A broker that is missed is in `problems`, and has no queues.
@@ -253,23 +266,23 @@ class MessageTracker:
             return False
         return not (balance.dead if state == "dead" else balance.retry_copies)
 
-    async def _judge_original(self, record: LocatedRecord, lag: Lag) -> Finding:
+    async def _judge_original(self, record: LocatedRecord, lag: Lag) -> RecordOutcome:
         if lag.lite_parent == record.message.topic:
             return await self._judge_lite(record)
-        finding = await self._judge_queued(record, lag)
+        outcome = await self._judge_queued(record, lag)
         balance = lag.balances.get(record.message.topic)
         # Apache's brokers report offset 0 also for a group that has committed nothing.
         is_counted = balance is not None and balance.acknowledged is not None
         has_started = balance.has_started if balance and is_counted else self._place > 0
-        if finding.verdict == "waiting" and self._online is None and not has_started:
-            return Finding("not started")
-        return finding
+        if outcome.verdict == "waiting" and self._online is None and not has_started:
+            return RecordOutcome("not started")
+        return outcome
 
-    async def _judge_queued(self, record: LocatedRecord, lag: Lag) -> Finding:
+    async def _judge_queued(self, record: LocatedRecord, lag: Lag) -> RecordOutcome:
         progress = lag.queues.get(record.queue)
         if progress is None:
             why = lag.problems.get(record.broker, "it reports no offset for the message's queue")
-            return Finding("unknown", f"{record.broker}: {why}")
+            return RecordOutcome("unknown", f"{record.broker}: {why}")
         reservations = None
         if progress.is_popped:
             offset = record.message.queue_offset
@@ -278,53 +291,59 @@ class MessageTracker:
         unwanted = self._judge_unwanted(record.message, is_popped=lag.is_popped)
         return judge_in_queue(record.message, progress, reservations, unwanted)
 
-    def _judge_unwanted(self, record: MessageExt, *, is_popped: bool) -> Finding | None:
+    def _judge_unwanted(self, record: MessageExt, *, is_popped: bool) -> RecordOutcome | None:
         online = self._online
         # Members that differ have no common subscription.
         if online is None or online.disagreement or record.topic != self._message.topic:
             return None
         wanted = online.subscriptions.get(record.topic)
         if wanted is None:  # Members that pop may subscribe to different topics.
-            return None if is_popped else Finding("not subscribed")
+            return None if is_popped else RecordOutcome("not subscribed")
         return judge_filter(record, wanted)
 
-    async def _judge_copy(self, copy: LocatedRecord, lag: Lag) -> Finding:
+    async def _judge_copy(self, copy: LocatedRecord, lag: Lag) -> RecordOutcome:
         message = copy.message
         attempt = f"attempt {message.reconsume_times + 1}"
         if message.topic == self._message.topic:
-            finding = await self._judge_original(copy, lag)
-            return finding._replace(detail=finding.detail or "after it was sent back to its topic")
+            outcome = await self._judge_original(copy, lag)
+            return outcome._replace(detail=outcome.detail or "after it was sent back to its topic")
         if names.is_dlq(message.topic):
             return await self._judge_letter(copy)
         if message.topic in DELAY_TOPICS:
             if self._has_none(lag, "retrying"):  # Its timer was cancelled, or its group deleted.
-                return Finding("unknown", f"{attempt} is no longer pending")
-            return Finding("retrying", f"{attempt} is not due yet")
-        finding = await self._judge_queued(copy, await self._read_lag(message.topic))
-        if finding.verdict == "consumed":
-            return Finding("consumed", f"at {attempt}")
-        if finding.verdict == "waiting":
-            return Finding("retrying", finding.detail or f"{attempt} is due")
-        if finding.verdict == "before the group's start":
-            return Finding("unknown", f"the group has started anew since {attempt} was stored")
-        return finding
+                return RecordOutcome("unknown", f"{attempt} is no longer pending")
+            return RecordOutcome("retrying", f"{attempt} is not due yet")
+        outcome = await self._judge_queued(copy, await self._read_lag(message.topic))
+        if outcome.verdict == "consumed":
+            return RecordOutcome("consumed", f"at {attempt}")
+        if outcome.verdict == "waiting":
+            return RecordOutcome("retrying", outcome.detail or f"{attempt} is due")
+        if outcome.verdict == "before the group's start":
+            return RecordOutcome(
+                "unknown", f"the group has started anew since {attempt} was stored"
+            )
+        return outcome
 
-    async def _judge_letter(self, letter: LocatedRecord) -> Finding:
+    async def _judge_letter(self, letter: LocatedRecord) -> RecordOutcome:
         calls, _, offsets, _, dead_letters = self._sources
         dead = await read_dead_queue(calls, offsets, letter.queue, letter.address)
         offset = letter.message.queue_offset
         if dead.was_sent_back(offset):
-            return Finding("unknown", "its dead letter was sent back, and the copy is not found")
+            return RecordOutcome(
+                "unknown", "its dead letter was sent back, and the copy is not found"
+            )
         cause = cause_of(letter.message, await dead_letters.attempts_max(self._group))
-        return Finding("dead letter", cause if dead.is_waiting(offset) else f"dismissed; {cause}")
+        return RecordOutcome(
+            "dead letter", cause if dead.is_waiting(offset) else f"dismissed; {cause}"
+        )
 
     # -- lite topics, in each of which a group has an offset ---------------------------------------
 
-    async def _judge_lite(self, record: LocatedRecord) -> Finding:
+    async def _judge_lite(self, record: LocatedRecord) -> RecordOutcome:
         message = record.message
         position = lite_position(message)
         if position is None:
-            return Finding("not subscribed", "it is in no lite topic")
+            return RecordOutcome("not subscribed", "it is in no lite topic")
         name, offset = position
         calls = self._sources.calls
         header = ListLiteTopicsRequestHeader(
@@ -340,16 +359,16 @@ class MessageTracker:
         is_there = any(one.physical_offset == message.physical_offset for one in page.messages)
         progress = rows[0].progress if rows and is_there else None
         if progress is None:
-            return Finding("unknown", f"its lite topic {name} has expired")
+            return RecordOutcome("unknown", f"its lite topic {name} has expired")
         if progress.offset is None:
-            return Finding("not started", f"in its lite topic {name}")
+            return RecordOutcome("not started", f"in its lite topic {name}")
         if reserved := judge_reserved(offset, reservations):
             return reserved
         if offset >= max(progress.offset, reservations.cursor):
-            return Finding("waiting")
+            return RecordOutcome("waiting")
         if progress.skipped_to is None or offset < progress.skipped_to:
-            return Finding("passed", NOT_RECORDED)
-        return Finding("consumed")
+            return RecordOutcome("passed", NOT_RECORDED)
+        return RecordOutcome("consumed")
 
     async def _read_lite_reservations(
         self, record: LocatedRecord, name: str, offset: int
@@ -364,12 +383,12 @@ class MessageTracker:
             return LeaseList(cursor=0)  # The lite topic is idle.
 
 
-def _choose(findings: Iterable[Finding], order: tuple[Verdict, ...]) -> Finding:
-    """The finding that comes first in `order`. Of the others, "consumed" comes last."""
+def _choose(outcomes: Iterable[RecordOutcome], order: tuple[Verdict, ...]) -> RecordOutcome:
+    """The outcome that comes first in `order`. Of the others, "consumed" comes last."""
 
-    def rank(finding: Finding) -> int:
-        if finding.verdict in order:
-            return order.index(finding.verdict)
-        return len(order) + (finding.verdict == "consumed")
+    def rank(outcome: RecordOutcome) -> int:
+        if outcome.verdict in order:
+            return order.index(outcome.verdict)
+        return len(order) + (outcome.verdict == "consumed")
 
-    return min(findings, key=rank)
+    return min(outcomes, key=rank)

@@ -27,7 +27,7 @@ BY_READER: Final = "by the filter of the member that read its queue"
 CATCHING_UP: Final = "a tag of the group is catching up with the messages that it has missed"
 
 
-class Finding(NamedTuple):
+class RecordOutcome(NamedTuple):
     """A verdict, with the cause of a dead letter, the number of an attempt, or what is unknown."""
 
     verdict: Verdict
@@ -38,8 +38,8 @@ def judge_in_queue(
     message: MessageExt,
     progress: OffsetWrapper,
     reservations: LeaseList | None,
-    unwanted: Finding | None,
-) -> Finding:
+    unwanted: RecordOutcome | None,
+) -> RecordOutcome:
     """Judge a record by the group's progress in its queue.
 
     `reservations` are those from the record on, if the group pops the queue. `unwanted` says why
@@ -47,56 +47,56 @@ def judge_in_queue(
     """
     offset = message.queue_offset
     if offset < (progress.start_offset or 0):
-        return Finding("before the group's start")
+        return RecordOutcome("before the group's start")
     if reservations is not None and (reserved := judge_reserved(offset, reservations)):
         return reserved
     missed = progress.catching_up
     if missed is not None and missed.begin <= offset < missed.end:
         passed = judge_passed(message, progress.undelivered)
         if passed.verdict in {"other tags", "filtered out"}:
-            return unwanted or Finding("waiting", CATCHING_UP)
-        return Finding("unknown", CATCHING_UP)
+            return unwanted or RecordOutcome("waiting", CATCHING_UP)
+        return RecordOutcome("unknown", CATCHING_UP)
     if offset < (progress.consumer_offset if reservations is None else reservations.cursor):
         return judge_passed(message, progress.undelivered)
-    return unwanted or Finding("waiting")
+    return unwanted or RecordOutcome("waiting")
 
 
-def judge_reserved(offset: int, reservations: LeaseList) -> Finding | None:
+def judge_reserved(offset: int, reservations: LeaseList) -> RecordOutcome | None:
     """Judge a popped message that has no ack; None if it has no reservation."""
     reservation = next((one for one in reservations.leases if one.offset == offset), None)
     if reservation is None:
         return None
     if reservation.is_waiting:
         due = "is not due yet" if reservation.due_in_ms else "is due"
-        return Finding("retrying", f"attempt {reservation.attempt + 1} {due}")
+        return RecordOutcome("retrying", f"attempt {reservation.attempt + 1} {due}")
     holder = f" at {reservation.holder}" if reservation.holder else ""
-    return Finding("waiting", f"attempt {reservation.attempt} is in flight{holder}")
+    return RecordOutcome("waiting", f"attempt {reservation.attempt} is in flight{holder}")
 
 
-def judge_passed(message: MessageExt, ranges: list[UndeliveredRange] | None) -> Finding:
+def judge_passed(message: MessageExt, ranges: list[UndeliveredRange] | None) -> RecordOutcome:
     """Judge a record that the group has passed. Apache's brokers report no `ranges`."""
     if ranges is None:
-        return Finding("passed", NOT_RECORDED)
+        return RecordOutcome("passed", NOT_RECORDED)
     for one in ranges:
         if not one.begin <= message.queue_offset < one.end:
             continue
         if one.cause == "unknown":
-            return Finding("passed", NOT_RECORDED)
+            return RecordOutcome("passed", NOT_RECORDED)
         if one.cause != "filtered":
-            return Finding("skipped", f"cause: {one.cause}")
+            return RecordOutcome("skipped", f"cause: {one.cause}")
         if one.codes is not None and tags_code(message.tags or "") not in one.codes:
-            return Finding("other tags", BY_READER)
+            return RecordOutcome("other tags", BY_READER)
         if one.expression is not None and _is_filtered_out(message, one.expression):
-            return Finding("filtered out", BY_READER)
-    return Finding("consumed")
+            return RecordOutcome("filtered out", BY_READER)
+    return RecordOutcome("consumed")
 
 
-def judge_filter(message: MessageExt, wanted: SubscriptionData) -> Finding | None:
+def judge_filter(message: MessageExt, wanted: SubscriptionData) -> RecordOutcome | None:
     """Return why a subscription rejects a message, or None if it selects it."""
     if wanted.tags_set and message.tags not in wanted.tags_set:
-        return Finding("other tags")
+        return RecordOutcome("other tags")
     if wanted.expression_type == SQL92 and _is_filtered_out(message, wanted.sub_string):
-        return Finding("filtered out")
+        return RecordOutcome("filtered out")
     return None
 
 

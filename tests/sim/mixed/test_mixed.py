@@ -414,7 +414,7 @@ def an_offset_proves_consumption(patch):
 
 
 def no_verdict_is_ever_known(patch):
-    patch.setattr(verdicts, "judge_passed", lambda *_: verdicts.Finding("unknown"))
+    patch.setattr(verdicts, "judge_passed", lambda *_: verdicts.RecordOutcome("unknown"))
 
 
 def a_plan_ignores_its_filter(patch):

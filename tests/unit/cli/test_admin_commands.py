@@ -185,12 +185,12 @@ def test_a_reset_shows_first_and_does_with_yes(cluster: Live, name: str) -> None
     assert cluster.json("offset", "show", name)["lag"] == 4
 
 
-def test_a_reset_of_a_group_that_never_was_there_says_so(cluster: Live, name: str) -> None:
+def test_a_reset_of_a_group_that_never_was_there_is_refused(cluster: Live, name: str) -> None:
     """Else a misspelt group is given an offset, and the right one stays where it is."""
     cluster.run("topic", "create", name, "--queues", "1")
     words = ("offset", "reset", "misspelt", name, "--to", "first")
-    result = cluster.run(*words, code=3)
-    assert f"; group misspelt had no offset in {name} before" in result.stderr
+    assert "no consumer group misspelt" in cluster.run(*words, "--yes", code=1).stderr
+    assert "misspelt" not in cluster.run("group", "list").stdout
 
 
 def test_a_reset_needs_one_target(cluster: Live, name: str) -> None:
@@ -267,12 +267,12 @@ def test_dead_letters_go_back_with_yes_only(cluster: Live, name: str) -> None:
     """Confirmed, limited, filtered by cause; what is done is not done again."""
     dead(cluster, name)
     result = cluster.run("dlq", "send-back", name, "--rate", "600/min", code=3)
-    assert "up to 3 dead letters" in result.stderr
+    assert "yet: 3 dead letters" in result.stderr
     assert "at 10 a second" in result.stderr
     words = ("dlq", "send-back", name, "--rate", "1000", "--yes")
     filtered = cluster.run(*words, "--cause", "price", "--dry-run").stdout
-    assert filtered.startswith(f"dry run: up to 3 dead letters of group {name} would go to its")
-    assert "those that do not match are skipped" in filtered
+    assert filtered.startswith(f"dry run: 1 dead letter of group {name} would go to its")
+    assert "2 do not match, and are left as they are" in filtered
     assert cluster.json(*words, "--limit", "1")["sent"] == 1
     done = cluster.json(*words, "--cause", "valueerror")
     assert (done["sent"], done["passed_over"]) == (1, 1)

@@ -12,6 +12,7 @@ These are the last acts of a mixed run, so the model need not follow them:
 from typing import final
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.offsets import Place
 from broker_trio.client.admin.partial import allow_partial
 from broker_trio.model.names import retry_topic
 from broker_trio.ops.actions.dead_letters import (
@@ -80,7 +81,8 @@ class CountChecks:
         cluster = self._cluster
         await apply_reset(cluster, await plan_reset(cluster, group.name, TOPIC, "last"))
         stored = len(await self._desk.cluster.read(TOPIC))
-        for to, count in (("first", "again"), ("last", "skipped")):
+        resets: tuple[tuple[Place, str], ...] = (("first", "again"), ("last", "skipped"))
+        for to, count in resets:
             plan = await plan_reset(cluster, group.name, TOPIC, to)
             for what, one in (("plan", plan), ("result", await apply_reset(cluster, plan))):
                 if one.tree["is_exact"]:

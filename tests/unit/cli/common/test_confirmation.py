@@ -127,6 +127,7 @@ def test_a_plan_shows_the_time_that_was_understood(cluster: Live, name: str) -> 
 def test_rocketmqs_own_way_to_write_a_time_is_understood(cluster: Live, name: str) -> None:
     """Fourteen digits are a date; they were read as milliseconds, in the year 2612."""
     filled(cluster, name, queues=1)
+    cluster.run("group", "create", name)
     words = ("offset", "reset", name, name, "--to-time", "20261222120515")
     local = datetime(2026, 12, 22, 12, 5, 15).astimezone().isoformat(" ", "milliseconds")
     assert f"nothing done yet: {local} (" in cluster.run(*words, code=3).stderr
