@@ -461,6 +461,9 @@ class BrokerParts(BrokerCore):
                 store=store,
                 topics=topics,
                 groups=groups,
+                offsets=offsets,
+                backups=self.backup_ends,
+                config_file=self.live.source,
             ),
             QueueAdmin(store, clock, topics, offsets, sessions, self.identity),
             OverviewAdmin(

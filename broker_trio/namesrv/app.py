@@ -24,7 +24,7 @@ from broker_trio.model.access.account import Account
 from broker_trio.model.errors import ConfigError
 from broker_trio.namesrv.admin import AdminRequests
 from broker_trio.namesrv.config import NameserverConfig, check
-from broker_trio.namesrv.facts import FactsRequest
+from broker_trio.namesrv.facts import FactsRequest, ListPending
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.metrics import NameserverSource
@@ -71,6 +71,7 @@ class NameserverApp:
         read_file: ReadFile = host.read_file,
         tls: Tls = openssl.load,
         accounts: Sequence[Account] = (),
+        list_pending: ListPending | None = None,
     ) -> None:
         if problems := check(config):
             raise ConfigError("\n".join(problems))
@@ -107,7 +108,9 @@ class NameserverApp:
             self.table, self.kv, self.hot, config, self.turns, self._key_queue_file
         )
         proxies = ProxyList(clock)
-        facts = FactsRequest(clock, disk, self.table, self.stats, proxies, config, self.tls)
+        facts = FactsRequest(
+            clock, disk, self.table, self.stats, proxies, config, self.tls, list_pending
+        )
         self._probes = ReplicaProbes(network, clock)
         self.epoch_service = EpochService(clock, disk, config.witness, self.table, self._probes)
         self.epoch_service.on_master.append(self.table.fence)

@@ -1,8 +1,11 @@
 """Reports this nameserver's clock, disk, open files and route fingerprint to `doctor`.
 
+For `status` it adds the brokers that have left, and the settings that wait for a restart.
+
 Two nameservers whose fingerprints differ do not have the same routes.
 """
 
+from collections.abc import Callable
 from typing import Any, final
 
 from broker_trio.model.codes import RequestCode
@@ -16,6 +19,9 @@ from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.facts import HostFacts
+
+ListPending = Callable[[], list[str] | None]
+"""Returns the settings in which the file differs from the process; None if it cannot be read."""
 
 
 @final
@@ -31,7 +37,9 @@ class FactsRequest:
         proxies: ProxyList,
         config: NameserverConfig,
         tls: TlsNetwork,
+        list_pending: ListPending | None,
     ) -> None:
+        self._list_pending = list_pending
         self._tls = tls
         self._clock = clock
         self._disk = disk
@@ -57,5 +65,7 @@ class FactsRequest:
             unknown_topics=self._stats.unknown_topics(self._clock.monotonic()),
             proxies=self._proxies.views(),
             tls_expiries_s=self._tls.expiries(),
+            pending_restart=None if self._list_pending is None else self._list_pending(),
+            departed=self._table.last_addresses.list_departed(self._table.brokers),
         )
         return facts_response(request, facts, self._clock, self._disk)

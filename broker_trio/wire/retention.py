@@ -152,3 +152,4 @@ class BackupProgress(msgspec.Struct, frozen=True, kw_only=True):
 
     kind: str  # one of `BACKUP_KINDS`
     end: int
+    taken_ms: int = 0  # the time of that backup, for `status`; 0 without one, and from 0.13.0

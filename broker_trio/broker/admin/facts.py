@@ -1,7 +1,8 @@
 """Reports facts about this broker and its host to the diagnostic command `broker-trio doctor`.
 
 They include its clock, disk, open files, load and nameservers, the groups whose members subscribe
-differently, and the attributes of topics and groups that have no effect on this broker.
+differently, and the attributes of topics and groups that have no effect on this broker. For
+`status` it adds pending restarts, its newest backups, and topics that nobody reads.
 
 `doctor` compares the reports of all servers of a cluster. A report has no path and no secret,
 and the request never makes the broker connect to an address.
@@ -16,23 +17,29 @@ import trio
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.counters import BrokerStats
+from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
+from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.broker.tables.live_settings import ConfigFile
+from broker_trio.broker.tables.live_values import list_restart_keys
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.errors import ConfigError
 from broker_trio.model.settings.attributes import IgnoredAttribute, drop_kept, find_ignored
 from broker_trio.model.topic import DataVersion
 from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.remoting.host_facts import facts_response
 from broker_trio.runtime.seams import Clock, Disk
-from broker_trio.runtime.slices import in_slices
+from broker_trio.runtime.slices import Slices, for_each, in_slices
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.facts import BrokerLoad, HostFacts, NameserverView
 
 DISAGREEMENTS_MAX: Final = 100  # groups in one report
 IGNORED_MAX: Final = 20
+UNREAD_MAX: Final = 100  # topics in one report
 JUDGED_A_STEP: Final = 1_000  # topics, and as many groups
 
 
@@ -54,7 +61,13 @@ class FactsAdmin:
         topics: BrokerTopics,
         groups: BrokerGroups,
         store: Store,
+        offsets: ConsumerOffsets,
+        backups: BackupEnds,
+        config_file: ConfigFile | None,
     ) -> None:
+        self._offsets = offsets
+        self._backups = backups
+        self._config_file = config_file
         self._store = store
         self._topics = topics
         self._groups = groups
@@ -79,9 +92,34 @@ class FactsAdmin:
         async def later() -> Response:
             await self._judge_attributes()
             load = await in_slices(self._stats.load.report()) if self._stats.load else None
-            return self._report(request, load)
+            return self._report(request, load, await in_slices(self._list_unread_topics()))
 
         return later
+
+    def _list_unread_topics(self) -> Slices[list[str]]:
+        """Find the topics that sends have created since the start, and that no group reads."""
+        unread = {name for name, origin in self._topics.origins.items() if origin.template}
+        if unread:
+            yield from for_each(
+                self._offsets.table,
+                lambda key: unread.discard(key.rpartition("@")[0]),
+                JUDGED_A_STEP,
+            )
+            yield from for_each(
+                self._sessions.consumers.values(),
+                lambda group: unread.difference_update(group.topics),
+                JUDGED_A_STEP,
+            )
+        return sorted(unread)[:UNREAD_MAX]
+
+    def _list_pending(self) -> list[str] | None:
+        """Return the file's settings that wait for a restart; None if it cannot be read."""
+        if self._config_file is None:
+            return None
+        try:
+            return list_restart_keys(self._config_file.started, self._config_file.load())
+        except ConfigError:
+            return None
 
     async def _judge_attributes(self) -> None:
         """Find the attributes that have no effect here, unless the tables are unchanged."""
@@ -98,7 +136,7 @@ class FactsAdmin:
         self._ignored = sorted(found, key=lambda one: not one.is_weaker)
         self._judged_versions = versions
 
-    def _report(self, request: Request, load: BrokerLoad | None) -> Response:
+    def _report(self, request: Request, load: BrokerLoad | None, unread: list[str]) -> Response:
         ignored = drop_kept(self._ignored, self._store.retention.config.retention_hours)
         pair = self._config.replication
         # In a pair the broker id follows the role, and so does not name a replica.
@@ -124,6 +162,9 @@ class FactsAdmin:
             newest_stored_ms=self._store.newest_stored_ms,
             disk_limit_ratio=self._store.retention.limit_ratio,
             load=load,
+            pending_restart=self._list_pending(),
+            backups_ms=self._backups.list_times(),
+            unread_topics=unread,
         )
         return facts_response(request, facts, self._clock, self._disk)
 

@@ -24,6 +24,7 @@ SWITCHED_OFF_MS: Final = 35 * 86_400_000  # Even a monthly backup has reported b
 class BackupEnd(msgspec.Struct, frozen=True):
     end: int
     reported_ms: int
+    taken_ms: int = 0  # as in `BackupProgress`
 
 
 class SavedBackupEnds(msgspec.Struct, frozen=True):
@@ -51,13 +52,22 @@ class BackupEnds:
     def _encode(self) -> bytes:
         return snapshot.encode(SavedBackupEnds(self._by_kind))
 
-    def note(self, kind: str, end: int) -> None:
+    def note(self, kind: str, end: int, taken_ms: int = 0) -> None:
         is_first = kind not in self.list_current()
-        self._by_kind[kind] = BackupEnd(end, self._clock.wall_ms())
+        self._by_kind[kind] = BackupEnd(end, self._clock.wall_ms(), taken_ms)
         if is_first:
             self.file.touch_urgently()
         else:
             self.file.touch()
+
+    def list_times(self) -> dict[str, int]:
+        """Return the time of each kind's newest backup, or 0 if that is unknown.
+
+        A shipper that has not completed any backup reports an end of 0, and is left out.
+        """
+        return {
+            kind: one.taken_ms for kind, one in self._by_kind.items() if one.end or one.taken_ms
+        }
 
     def list_current(self) -> dict[str, BackupEnd]:
         """Return the reports by kind, without those of backups that seem to be switched off."""

@@ -16,6 +16,7 @@ from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.ratios import percent_text
 from broker_trio.model.settings.apache import EQUIVALENTS
 from broker_trio.model.settings.convert import read_setting
+from broker_trio.model.settings.differences import list_differences
 from broker_trio.model.settings.live import (
     LIVE_KEYS,
     QUOTA_KEYS,
@@ -175,15 +176,5 @@ def describe_moved_limits(config: BrokerConfig, moved: Mapping[str, float]) -> s
 
 def list_restart_keys(started: BrokerConfig, wanted: BrokerConfig) -> list[str]:
     """Return the keys that differ and are not live."""
-    differing = _list_differences(started, wanted, "")
+    differing = list_differences(started, wanted)
     return [key for key in differing if key not in LIVE_KEYS]
-
-
-def _list_differences(one: object, other: object, key: str) -> list[str]:
-    if not isinstance(one, msgspec.Struct) or type(one) is not type(other):
-        return [] if one == other else [key]
-    keys = []
-    for field in one.__struct_fields__:
-        inner = f"{key}.{field}" if key else field
-        keys += _list_differences(getattr(one, field), getattr(other, field), inner)
-    return keys

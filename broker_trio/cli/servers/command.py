@@ -34,6 +34,7 @@ from broker_trio.cli.common import streams
 from broker_trio.cli.common.output import print_json
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.text_files import read_text
+from broker_trio.model.settings.differences import list_differences
 from broker_trio.model.settings.load import load
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.migration.broker_conf import is_broker_conf
@@ -168,11 +169,22 @@ def nameserver(path: Path, *, check_only: bool, child: bool) -> None:
     import_structlog_alone()
     from broker_trio.namesrv.config import NameserverConfig, check  # noqa: PLC0415
 
-    config = configured(path, load_config(path, NameserverConfig, check), only=check_only)
+    from_file = load_config(path, NameserverConfig, check)
+    config = configured(path, from_file, only=check_only)
     from broker_trio.namesrv.app import NameserverApp  # noqa: PLC0415
 
+    def list_pending() -> list[str] | None:
+        try:
+            wanted = load_config(path, NameserverConfig, check)
+        except Failure:
+            return None
+        # `witness.new` counts only at the very first start.
+        return [key for key in list_differences(from_file, wanted) if key != "witness.new"]
+
     def build() -> ServerApp:
-        return NameserverApp(RealClock(), RealDisk(config.data), RealNetwork(), config)
+        return NameserverApp(
+            RealClock(), RealDisk(config.data), RealNetwork(), config, list_pending=list_pending
+        )
 
     sys.exit(
         run("nameserver", build, grace_s=NAMESERVER_GRACE_S, child=child, listen=config.listen)

@@ -22,13 +22,13 @@ SAVE_S: Final = 1.0
 
 @final
 class KeyQueueFile:
-    """Loads and saves the `key_queues` of a route table."""
+    """Loads and saves the `key_queues` and `last_addresses` of a route table."""
 
     def __init__(self, disk: Disk, table: RouteTable) -> None:
         self._disk = disk
         self._table = table
         self._saved = SavedKeyQueues()
-        self._saved_revision = (0, 0)
+        self._saved_revision = (0, 0, 0)
         self._is_failing = False
         self._saving = trio.Lock()
 
@@ -42,6 +42,7 @@ class KeyQueueFile:
             log.warning("key_queues.not_loaded", path=FILE, problem=str(error))
         else:
             self._table.key_queues.restore(self._saved)
+            self._table.last_addresses.restore(self._saved.addresses)
 
     async def run(self) -> None:
         """Save changes until cancelled."""
@@ -57,14 +58,17 @@ class KeyQueueFile:
 
     async def _write(self) -> None:
         key_queues = self._table.key_queues
-        revision = (self._table.topics.revision, key_queues.revision)
+        addresses = self._table.last_addresses
+        revision = (self._table.topics.revision, key_queues.revision, addresses.revision)
         if revision == self._saved_revision:
             return
         kept = {}
         for name in key_queues.list_brokers():
             kept[name] = key_queues.count_at(name)
             await trio.lowlevel.checkpoint()  # A broker may have thousands of topics.
-        saved = key_queues.build_saved(kept)
+        saved = msgspec.structs.replace(
+            key_queues.build_saved(kept), addresses=dict(addresses.table)
+        )
         try:
             if saved != self._saved:
                 await self._disk.replace(FILE, msgspec.json.encode(saved))

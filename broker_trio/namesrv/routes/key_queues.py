@@ -38,6 +38,7 @@ class SavedKeyQueues(msgspec.Struct, frozen=True):
     planned: dict[str, PlannedQueues] = {}  # by topic
     keyless: list[str] = []
     spare: dict[str, list[str]] = {}  # broker names by topic
+    addresses: dict[str, dict[str, int]] = {}  # the table of last_addresses.py
 
 
 @final

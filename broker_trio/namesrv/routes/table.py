@@ -35,6 +35,7 @@ from broker_trio.namesrv.config import RoutesSection
 from broker_trio.namesrv.routes import registration
 from broker_trio.namesrv.routes.intake import SLICE, Prepared, Topics, prepare
 from broker_trio.namesrv.routes.key_queues import KeyQueueTable, PlannedQueues
+from broker_trio.namesrv.routes.last_addresses import LastAddresses
 from broker_trio.namesrv.routes.live import LiveBroker, LiveBrokers
 from broker_trio.namesrv.routes.registration import Registered, Registration, Result, check_count
 from broker_trio.namesrv.routes.topics import MASK, TopicTable, entry_hash
@@ -54,6 +55,7 @@ class RouteTable:
         self.wiped: set[str] = set()  # broker names whose write permission an operator took away
         self._write_taken: dict[str, set[str]] = {}  # By broker name: the topics made read-only.
         self.key_queues = KeyQueueTable(self.topics, self._write_taken)
+        self.last_addresses = LastAddresses()
         self._config = config
         self._address_count = 0
         self._brokers_hash = 0
@@ -134,6 +136,7 @@ class RouteTable:
         if speaks_for_topics(new, addresses):  # 5
             self._store_topics(prepared, everything=first or changed)
         self._store_live(new, now)  # 6
+        self.last_addresses.note(new)
         if first:
             return self._reply("new", new, addresses)
         return self._reply("refresh" if changed else "unchanged", new, addresses)

@@ -1,7 +1,7 @@
-"""Body of HOST_FACTS (26100): a broker's or nameserver's report on its host, for `doctor`.
+"""Body of HOST_FACTS (26100): a broker's or nameserver's report on its host and process.
 
-It holds only what every operator of the cluster may see: no path and no secret setting. Times in ms
-since 1970, sizes in bytes; None for an unknown value.
+`doctor` and `status` ask for it. It holds only what every operator of the cluster may see: no path
+and no secret setting. Times in ms since 1970, sizes in bytes; None for an unknown value.
 """
 
 from typing import Final
@@ -86,9 +86,12 @@ class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
     newest_stored_ms: int = 0  # of a broker: no new message gets an earlier store time
     disk_limit_ratio: float = 0.0  # of a broker: on a fuller disk it deletes unread messages
     load: BrokerLoad | None = None
-    pending_restart: tuple[str, ...] | None = None  # settings whose file differs from the process
-    backups_ms: dict[str, int] | None = None  # of a broker: the newest completed backup, by kind
+    pending_restart: list[str] | None = None  # settings whose file differs from the process
+    # of a broker: the time of the newest completed backup by kind, or 0 if that was not reported
+    backups_ms: dict[str, int] | None = None
     unread_topics: list[str] | None = None  # of a broker: created by a send, and read by no group
+    # of a nameserver: for each broker name that has left the routes, the replica ids by address
+    departed: dict[str, dict[str, int]] | None = None
 
     @property
     def has_store_times_ahead(self) -> bool:

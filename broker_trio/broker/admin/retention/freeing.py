@@ -97,7 +97,7 @@ class FreeingAdmin:
         if progress.kind not in BACKUP_KINDS or progress.end < 0:
             remark = f"a backup has an end of 0 or more, and a kind of {', '.join(BACKUP_KINDS)}"
             raise Refused(ResponseCode.INVALID_PARAMETER, remark)
-        self._backups.note(progress.kind, progress.end)
+        self._backups.note(progress.kind, progress.end, progress.taken_ms)
         return Response()
 
     def _plan(self, request: Request, _header: None) -> Later:
