@@ -15,12 +15,14 @@ import trio
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import STATUS_S_MAX, ask_pair, records_of
 from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.statistics import Summary
 from broker_trio.client.errors import AccessRefused, ClientError, NoAnswer, TlsRefused
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.addresses import is_loopback
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.target import ClusterTarget
 from broker_trio.ops.diagnosis.diagnose import diagnose_worst
@@ -78,15 +80,18 @@ async def fetch_status(
 
 async def _add_groups(seen: Observation, cluster: Cluster, target: ClusterTarget) -> Observation:
     """Diagnose the groups with lag, unless a silent broker would make that slow and incomplete."""
-    if not seen.brokers:
+    registered = [one for one in seen.brokers if one.broker_id is not None]
+    if not registered:
         return seen
-    silent = [one for one in seen.brokers if one.error and one.broker_id == 0]
+    silent = [one for one in registered if one.error and one.broker_id == MASTER_ID]
     if silent:
-        return seen._replace(unobserved={"groups": f"{silent[0].broker_name} does not respond"})
+        return seen._replace(
+            unobserved={"groups": f"the master of {silent[0].broker_name} does not respond"}
+        )
     # Apache's brokers do not say how long a queue has stalled, so their offsets are read twice.
     limit_s = cluster.calls.timeout_s + OBSERVE_S
     try:
-        with trio.fail_after(limit_s):
+        with trio.fail_after(limit_s), allow_partial() as omissions:
             diagnoses, others = await diagnose_worst(cluster, target, count=GROUPS_MAX)
     except trio.TooSlowError:
         return seen._replace(unobserved={"groups": f"that took more than {limit_s:g} s"})
@@ -103,8 +108,9 @@ async def _add_groups(seen: Observation, cluster: Cluster, target: ClusterTarget
         for one in diagnoses
         if one.problem_count
     )
-    left_out = {"some groups": f"{others} with lag were not diagnosed"} if others else {}
-    return seen._replace(groups=found, unobserved=left_out)
+    gaps = [one.text for one in omissions]
+    gaps += [f"{others} with lag were not diagnosed"] if others else []
+    return seen._replace(groups=found, unobserved={"some groups": gaps[0]} if gaps else {})
 
 
 @final
@@ -179,6 +185,7 @@ class ServerSurvey:
             for name, data in info.broker_addr_table.items():
                 self._add_brokers(nursery, name, list(data.broker_addrs.values()))
             facts = await self._fetch_facts(address)
+            absent = await self._find_absent(address, info, facts)
         except FAILURES as error:
             if isinstance(error, AccessRefused | TlsRefused):
                 self._refusal = error
@@ -186,11 +193,26 @@ class ServerSurvey:
             return
         self._registered[address] = info
         self._nameservers[address] = NameserverResponse(address, facts=facts)
-        table = await records_of(self._cluster.calls, address)
-        for name in () if isinstance(table, str) else table.records:
-            if name not in info.broker_addr_table:
-                self._absent.setdefault(name, {})
-                self._add_brokers(nursery, name, [])
+        for name, ids in absent.items():
+            self._absent[name] = self._absent.get(name, {}) | ids
+            self._add_brokers(nursery, name, [])
+
+    async def _find_absent(
+        self, address: str, info: ClusterInfo, facts: HostFacts | None
+    ) -> dict[str, dict[str, int]]:
+        """Return the brokers that one nameserver misses, each with its replicas' ids by address."""
+        calls = self._cluster.calls
+        if facts is None:  # Apache's nameservers remember nothing.
+            return {}
+        if facts.departed is None:  # Those of 0.13.0 remember only the pairs, and no addresses.
+            table = await records_of(calls, address)
+            names = [] if isinstance(table, str) else list(table.records)
+        elif not info.broker_addr_table:  # `absent` needs the route of a registered broker.
+            names = list(facts.departed)
+        else:
+            names = await Cluster(calls, Nameservers(calls, [address])).admin.brokers.absent(info)
+        departed = facts.departed or {}
+        return {one: departed.get(one, {}) for one in names if one not in info.broker_addr_table}
 
     async def _fetch_registered(self, address: str) -> ClusterInfo:
         """Ask for the brokers, with the whole timeout only as long as no nameserver has responded.

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from broker_trio.model.plurals import counted
+from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.diagnosis.causes import command
 from broker_trio.ops.status.answer import (
     BackupStatus,
@@ -28,6 +29,7 @@ NAMED_MAX: Final = 5  # topics or settings in one sentence
 HARMLESS_SEVERITIES: Final = frozenset({"info", "none"})
 WAIT: Final = "broker-trio status --wait healthy"
 DOCTOR: Final = "broker-trio doctor"
+RESTART: Final = "ansible-playbook -i INVENTORY broker_trio.cluster.restart"
 
 
 def judge_status(
@@ -40,12 +42,16 @@ def judge_status(
     servers = list_servers(seen, expected)
     pairs: list[PairStatus] = []
     concerns: list[Concern] = []
+    # An expected broker must be removed from its inventory, and 0.13.0 forgets no pair.
+    can_forget = not expected and any(
+        one.facts is not None and one.facts.departed is not None for one in seen.nameservers
+    )
     for name in list_broker_names(seen, expected):
         replicas = [one for one in servers if one.broker_name == name]
         pair, concern = judge_broker_name(seen, name, replicas)
         pairs.append(pair)
         if not any(one.is_up for one in replicas) and _has_left(seen, name):
-            concern = _advise_on_absent(replicas, complete, is_expected=bool(expected))
+            concern = _advise_on_absent(replicas, complete, can_forget=can_forget)
         elif concern is not None:
             concern = replace(concern, command=complete(concern.command))
         concerns += [] if concern is None else [concern]
@@ -55,6 +61,7 @@ def judge_status(
         *_judge_servers(servers),
         *_judge_presence(is_reached=is_reached, has_brokers=bool(pairs)),
         *_judge_applications(seen, topics),
+        *_judge_gaps(seen, is_passing=any(one.level == "wait" for one in concerns)),
     ]
     concerns += [replace(one, command=complete(one.command)) for one in others]
     concerns.sort(key=lambda one: LEVELS.index(one.level))
@@ -83,7 +90,8 @@ def _choose_command(concerns: Sequence[Concern], complete: Callable[[str], str])
 def locate(server: ServerStatus) -> str:
     """Return "broker-a/1 on mq-2", or for a nameserver its address too, since it has no name."""
     name = f"nameserver {server.address}" if server.name == "nameserver" else server.name
-    return name if server.host in name else f"{name} on {server.host}"
+    is_evident = server.name == "nameserver" and server.address.startswith(f"{server.host}:")
+    return f"{name} on {server.host}" if server.host and not is_evident else name
 
 
 def _examine_host(server: ServerStatus) -> str:
@@ -99,14 +107,14 @@ def _has_left(seen: Observation, name: str) -> bool:
 
 
 def _advise_on_absent(
-    replicas: Sequence[ServerStatus], complete: Callable[[str], str], *, is_expected: bool
+    replicas: Sequence[ServerStatus], complete: Callable[[str], str], *, can_forget: bool
 ) -> Concern:
     """Advise on a broker name that is down as a whole, which may be on purpose."""
     name = replicas[0].broker_name
     advice = _examine_host(replicas[0])
-    if not is_expected:
-        forget = complete(command("cluster", "forget", name))
-        advice += f"; or, if {name} was removed for good: {forget}"
+    if can_forget:
+        forget = complete(command("cluster", "drain", name, "--yes"))
+        advice += f"; or, if {name} is gone for good: {forget}"
     text = f"{name} is down: its messages cannot be read, and it takes no sends"
     return Concern(level="act", kind="pair", subject=name, text=text, command=advice)
 
@@ -128,15 +136,8 @@ def _judge_servers(servers: Sequence[ServerStatus]) -> Iterator[Concern]:
                 kind="restart",
                 subject=one.address if one.kind == "nameserver" else one.name,
                 text=f"{locate(one)} needs a restart for {_name_some(one.pending_restart)}",
-                command=f"on {one.host}: sudo systemctl restart {_name_unit(one)}",
+                command=RESTART,
             )
-
-
-def _name_unit(server: ServerStatus) -> str:
-    if server.kind != "broker":
-        return f"broker-trio-{server.kind}"
-    # The playbooks give a broker in no pair the replica id 1.
-    return f"broker-trio-broker@{server.broker_name}-{server.name.partition('/')[2] or 1}"
 
 
 def _judge_presence(*, is_reached: bool, has_brokers: bool) -> Iterator[Concern]:
@@ -164,13 +165,21 @@ def _judge_applications(seen: Observation, topics: Sequence[str]) -> Iterator[Co
             subject=alert.name,
             text=": ".join(filter(None, (f"alert {alert.name} is firing", alert.summary))),
         )
-    for subject, why in seen.unobserved.items():
-        text = f"{subject} could not be checked: {why}"
-        yield Concern(level="act", kind="unobserved", subject=subject, text=text)
     if topics:
         text = f"created by a send, and read by no group: {_name_some(topics)}"
         advice = command("topic", "describe", topics[0])
         yield Concern(level="note", kind="topic", subject=topics[0], text=text, command=advice)
+
+
+def _judge_gaps(seen: Observation, *, is_passing: bool) -> Iterator[Concern]:
+    """Report what could not be observed. While a pair recovers, that needs no person."""
+    for subject, why in seen.unobserved.items():
+        yield Concern(
+            level="wait" if is_passing else "act",
+            kind="unobserved",
+            subject=subject,
+            text=f"{subject} could not be checked: {why}",
+        )
 
 
 def _name_some(names: Sequence[str]) -> str:
@@ -180,7 +189,9 @@ def _name_some(names: Sequence[str]) -> str:
 
 def _list_unread_topics(seen: Observation) -> tuple[str, ...]:
     """Return the topics that any master reports. A slave does not see who is online."""
-    masters = [one.facts for one in seen.brokers if one.broker_id == 0 and one.facts is not None]
+    masters = [
+        one.facts for one in seen.brokers if one.broker_id == MASTER_ID and one.facts is not None
+    ]
     return tuple(sorted({topic for facts in masters for topic in facts.unread_topics or ()}))
 
 
@@ -192,9 +203,10 @@ def _find_backup(seen: Observation, pair: PairStatus) -> BackupStatus:
         for one in facts
         if one is not None
         for kind, time_ms in (one.backups_ms or {}).items()
+        if time_ms
     ]
     if ages:
         age_s, kind = min(ages)
         return BackupStatus(broker_name=pair.name, is_known=True, kind=kind, age_s=age_s)
-    is_reported = all(one is not None and one.backups_ms is not None for one in facts)
-    return BackupStatus(broker_name=pair.name, is_known=is_reported and not pair.missing)
+    has_none = all(one is not None and one.backups_ms == {} for one in facts)
+    return BackupStatus(broker_name=pair.name, is_known=has_none and not pair.missing)

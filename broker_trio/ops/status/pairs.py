@@ -8,18 +8,19 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from broker_trio.client.admin.pairs.cuts import list_cut_off
-from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.automatic import drops_its_slave
+from broker_trio.client.admin.pairs.cuts import describe_cut, list_cut_off
+from broker_trio.client.admin.pairs.verdict import Instruction, verdict
 from broker_trio.client.admin.pairs.view import (
     PairView,
     above_the_floor,
     is_a_member,
     kept_of,
-    label,
     nameservers_reached,
     not_fenced,
+    who_cannot_connect,
 )
-from broker_trio.model.pair import MemberStatus, PairState, refusal_of
+from broker_trio.model.pair import Fitness, MemberStatus, PairState, refusal_of
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.status.answer import Concern, FailoverReadiness, PairStatus, ServerStatus
 from broker_trio.ops.status.observation import Observation
@@ -65,11 +66,29 @@ def _judge_pair(view: PairView) -> tuple[PairStatus, Concern | None]:
     )
     if judged.is_healthy:
         return found, None
-    # The command of a "wait" that names a replica only hastens what the pair does by itself.
-    if todo.kind == "wait" and (todo.replica or not todo.command):
-        return found, Concern(level="wait", kind="pair", subject=name, text=f"{name}: {todo.text}")
-    text = f"{name}: {todo.text}"
+    # A promotion's advice does not say what is wrong.
+    text = (
+        f"{name}: {judged.problem}; {todo.text}"
+        if todo.kind == "promote"
+        else f"{name}: {todo.text}"
+    )
+    if _recovers_by_itself(view, todo):
+        return found, Concern(level="wait", kind="pair", subject=name, text=text)
     return found, Concern(level="act", kind="pair", subject=name, text=text, command=todo.command)
+
+
+def _recovers_by_itself(view: PairView, todo: Instruction) -> bool:
+    """Return whether the verdict asks only for patience. A dead server has its own concern."""
+    master = view.master
+    if describe_cut(view) or who_cannot_connect(view):
+        return False
+    if todo.kind == "wait":  # With a replica's name, its command would only hasten the recovery.
+        return not todo.command or bool(todo.replica)
+    if master is None or todo.command:
+        return False
+    is_learning = any(one.state == PairState.LEARNER for one in view.replicas.values())
+    is_learner_behind = todo.kind == "ok" and bool(master.learner_problem) and is_learning
+    return todo.kind == "apply" or master.state == PairState.PAUSED or is_learner_behind
 
 
 def _has_slave_in_sync(master: MemberStatus) -> bool:
@@ -84,7 +103,8 @@ def _takes_sends(view: PairView) -> bool:
         return False
     is_routed = any(not (one.lacks_master or one.is_drained) for one in view.nameservers.values())
     has_copies = kept_of(master).established.min == 1 or _has_slave_in_sync(master)
-    return is_routed and has_copies
+    # An automatic pair holds the next send until it has dropped its missing slave.
+    return is_routed and (has_copies or drops_its_slave(view, master))
 
 
 def _judge_failover(view: PairView) -> tuple[FailoverReadiness, str]:
@@ -108,14 +128,23 @@ def _judge_failover(view: PairView) -> tuple[FailoverReadiness, str]:
         return "no", refusal
     if cut_off := list_cut_off(view):
         return "no", f"most nameservers miss {' and '.join(cut_off)}"
+    return _judge_automation(view, master, slave)
+
+
+def _judge_automation(
+    view: PairView, master: MemberStatus, slave: MemberStatus
+) -> tuple[FailoverReadiness, str]:
+    """Say whether a slave that could be promoted would take over by itself."""
     if slave.failover is None or master.failover is None:
         return "manual", 'takeover is not "auto"'
-    if not view.is_automatic:
-        return "manual", "the replicas have not exchanged their settings yet"
+    if not view.is_automatic or slave.failover.fitness is Fitness.UNKNOWN:
+        return "unknown", "the replicas have just started"
+    if slave.failover.fitness is not Fitness.ABLE:
+        return "no", f"the slave reports: {slave.failover.fitness}"
     if slave.failover.paused_ms:
         return "manual", f"paused for {span_text(slave.failover.paused_ms / 1_000)}"
     if slave.failover.barred_ms:
-        return "manual", f"{label(slave)} waits out the cooldown after the last failover"
+        return "manual", "cooldown after the last failover"
     return "automatic", ""
 
 

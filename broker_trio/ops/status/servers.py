@@ -20,8 +20,15 @@ from broker_trio.ops.doctor.pairs import is_pair
 from broker_trio.ops.status.answer import ExpectedServer, ServerKind, ServerRole, ServerStatus
 from broker_trio.ops.status.observation import BrokerResponse, NameserverResponse, Observation
 from broker_trio.ops.text import span_text
+from broker_trio.wire.bodies.facts import HostFacts
 
 DOWN: Final = "down"
+# These states only repeat the role, so a table has another word for them.
+PLAIN_STATES: Final = {
+    PairState.MASTER: "up",
+    PairState.SLAVE: "following",
+    PairState.LEARNER: "following",
+}
 UNREGISTERED: Final = "is not registered at any nameserver that responds"
 
 
@@ -66,6 +73,10 @@ def _build_dead(kind: ServerKind, name: str, address: str, problem: str) -> Serv
     )
 
 
+def _list_pending(facts: HostFacts | None) -> tuple[str, ...] | None:
+    return None if facts is None or facts.pending_restart is None else tuple(facts.pending_restart)
+
+
 def _describe_silence(address: str, error: str) -> str:
     return f"does not respond ({error.removeprefix(f'{address}: ')})"
 
@@ -101,7 +112,7 @@ def _list_nameservers(
             state="up",
             version=None if facts is None else facts.version,
             problem=_judge_nameserver(seen, response),
-            pending_restart=None if facts is None else facts.pending_restart,
+            pending_restart=_list_pending(facts),
         )
 
 
@@ -188,8 +199,8 @@ def _describe_broker(
     lag = None
     if status is not None:
         role = _find_role(status)
-        state = "in sync" if _is_in_sync(view, status) else state_name(status.state)
-        state = "up" if status.state == PairState.MASTER else state
+        state = PLAIN_STATES.get(status.state) or state_name(status.state)
+        state = "in sync" if _is_in_sync(view, status) else state
         lag = status.lag
         problem = "" if status.classic is None else status.classic.problem
     elif response is not None and response.broker_id is not None:
@@ -205,13 +216,13 @@ def _describe_broker(
         host=_host_of(address),
         address=address,
         is_up=True,
-        state="following" if role == "learner" else state,
+        state=state,
         role=role,
         version=None if response is None else response.version,
         lag_bytes=None if lag is None else lag.bytes,
         lag_ms=None if lag is None else lag.ms,
         problem=problem,
-        pending_restart=None if facts is None else facts.pending_restart,
+        pending_restart=_list_pending(facts),
     )
 
 

@@ -24,7 +24,7 @@ def list_server_cells(server: ServerStatus) -> tuple[str, ...]:
 
 def list_pair_cells(pair: PairStatus, backup: BackupStatus) -> tuple[str, ...]:
     copies = "unknown" if pair.copies is None else f"{pair.copies} of {pair.copies_wanted}"
-    cells = (pair.name, pair.master or "none", copies, describe_failover(pair))
+    cells = (pair.name, pair.master or "none seen", copies, describe_failover(pair))
     return tuple(map(one_line, (*cells, describe_backup(backup))))
 
 
@@ -45,16 +45,21 @@ def summarize(status: ClusterStatus) -> str:
     if status.needs_person:
         urgent = sum(one.level == "act" for one in status.concerns)
         return f"needs attention: {counted(urgent, 'problem')}"
-    return "recovering: no action is needed yet"
+    return "not healthy yet: it is expected to recover by itself"
+
+
+def list_concerns_shown(status: ClusterStatus) -> list[tuple[str, str]]:
+    """Return the label and the text of each concern, as far as they fit on a screen."""
+    shown = [
+        (LABELS[one.level], one_line(one.text)) for one in status.concerns[:CONCERNS_SHOWN_MAX]
+    ]
+    if more := len(status.concerns) - len(shown):
+        shown.append((LABELS["note"], f"{more} more are listed by --json"))
+    return shown
 
 
 def list_concern_lines(status: ClusterStatus) -> list[str]:
-    """Return a line for each concern, with the most urgent first."""
-    shown = status.concerns[:CONCERNS_SHOWN_MAX]
-    lines = [f"{LABELS[one.level]}: {one_line(one.text)}" for one in shown]
-    if more := len(status.concerns) - len(shown):
-        lines.append(f"and {more} more, which --json lists")
-    return lines
+    return [f"{label}: {text}" for label, text in list_concerns_shown(status)]
 
 
 def list_closing_lines(status: ClusterStatus) -> list[str]:

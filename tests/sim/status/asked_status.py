@@ -45,7 +45,8 @@ async def start_pair(world: World, *, replicas: int = 2, takeover: str = "auto")
     for settings in pair.settings.values():
         settings["takeover"] = takeover
     await pair.wait_healthy()
-    await wait_for_status(pair, lambda status: status.is_healthy)
+    failover = "automatic" if takeover == "auto" else "manual"
+    await wait_for_status(pair, lambda one: one.is_healthy and one.pairs[0].failover == failover)
     return pair
 
 
