@@ -39,7 +39,9 @@ config_path = click.Path(path_type=Path, dir_okay=False)
     help="Check this host against this nameserver configuration.",
 )
 @click.option("--host", "host_only", is_flag=True, help="Check only this host, not the cluster.")
-@click.option("--all", "show_all", is_flag=True, help="Print a line for each check and subject.")
+@click.option(
+    "--all", "show_all", is_flag=True, help="Also print notes, and each check that passed."
+)
 @cluster_command
 def doctor(
     *,
@@ -52,7 +54,8 @@ def doctor(
 ) -> None:
     """Diagnose problems of the cluster and this host.
 
-    Each finding has its cause and the command to run next.
+    It prints what is wrong, each with its cause and the command to run next. For an overview,
+    run `status`.
 
     Ports are tested from here, and each broker reports whether it reaches its nameservers. On a
     host that runs brokers or nameservers, it also checks that they are ready, and if not, why.
@@ -60,28 +63,38 @@ def doctor(
     configured = broker_config is not None or nameserver_config is not None
     # With a configuration file or --host, only this host is checked. This shell's file limit counts
     # only then, because in a check of the cluster each running server reports its own.
-    findings = host_findings(broker_config, nameserver_config, limits=configured or host_only)
+    local = host_findings(broker_config, nameserver_config, limits=configured or host_only)
+    findings = local
     reached = True  # False if no nameserver responds
     located = {}
     if not (configured or host_only):
         checkup = run(target, lambda cluster: check_cluster(cluster, target))
-        findings = [*checkup.findings, *findings]
+        findings = [*checkup.findings, *local]
         reached = checkup.reached
         located = checkup.located
     verdict = FindingCounts.of(findings)
     if as_json:
         print_json(findings_to_json(findings))
     else:
-        lines = lines_of(findings, show_all=show_all, located=located)
-        console().print(report(lines))
-        verdict = FindingCounts.of(lines)  # count the lines that are printed
+        # The verdict counts the lines of the whole report, each of which may merge findings.
+        verdict = FindingCounts.of(lines_of(findings, show_all=show_all, located=located))
+        shown = [one for one in findings if show_all or _is_wrong(one, is_local=one in local)]
+        if shown:
+            console().print(report(lines_of(shown, show_all=show_all, located=located)))
     if not reached:
         asked = ", ".join(target.nameservers)
         raise no_nameserver(target, f"no nameserver responded: {asked}")
     if verdict.fail:
         raise Failure(verdict.text, next_command("broker-trio doctor --all", target))
     if not as_json:
-        click.echo(verdict.text)
+        click.echo(verdict.text if show_all else f"{verdict.text}; --all lists every check")
+
+
+def _is_wrong(finding: Finding, *, is_local: bool) -> bool:
+    """The notes on this host count too, as they say why a server is down or was not checked."""
+    if finding.level == "info":
+        return finding.is_gap or is_local
+    return finding.level != "ok"
 
 
 def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool) -> list[Finding]:

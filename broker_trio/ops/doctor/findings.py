@@ -23,13 +23,17 @@ ROLL_CALL: Final = "broker"
 
 
 class Finding(NamedTuple):
-    """The result of one check of one subject. `advice` is empty where nothing is to be done."""
+    """The result of one check of one subject. `advice` is empty where nothing is to be done.
+
+    `is_gap` marks a note that the check could not be made, which a short report must not hide.
+    """
 
     level: Level
     check: str
     subject: str
     text: str
     advice: str = ""
+    is_gap: bool = False
 
 
 class FindingCounts(NamedTuple):

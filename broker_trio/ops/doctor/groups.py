@@ -27,12 +27,12 @@ async def group_findings(cluster: Cluster, target: ClusterTarget) -> list[Findin
     try:
         diagnoses, others = await diagnose_worst(cluster, target)
     except ClientError as error:
-        return [Finding("info", CHECK, "all", one_line(f"not checked: {error}"))]
+        return [Finding("info", CHECK, "all", one_line(f"not checked: {error}"), is_gap=True)]
     findings = [finding for one in diagnoses for finding in findings_of(one, target)]
     if others:
         text = f"{counted(others, 'more group')} with lag, not diagnosed"
         advice = next_command(command("group", "lag"), target)
-        findings.append(Finding("info", CHECK, "others", text, advice))
+        findings.append(Finding("info", CHECK, "others", text, advice, is_gap=True))
     return findings or [Finding("ok", CHECK, "all", "no messages are waiting")]
 
 

@@ -35,7 +35,9 @@ async def overdue_findings(cluster: Cluster, brokers: list[BrokerSeen]) -> list[
         findings.append(Finding("warn", CHECK, "all", text, command("group", "list")))
     for broker, problem in sorted(asked.problems.items()):
         if not isinstance(problem, CannotFree):  # Apache's broker keeps nothing that has expired.
-            findings.append(Finding("info", CHECK, broker, one_line(f"not checked: {problem}")))
+            findings.append(
+                Finding("info", CHECK, broker, one_line(f"not checked: {problem}"), is_gap=True)
+            )
     return findings
 
 

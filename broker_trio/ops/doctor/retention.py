@@ -56,10 +56,13 @@ async def retention_findings(cluster: Cluster, brokers: list[BrokerSeen]) -> lis
                     cluster, dead.group, queue, topic_hours, retentions
                 )
     except ClientError as error:
-        return [*findings, Finding("info", CHECK, "all", one_line(f"not checked: {error}"))]
+        return [
+            *findings,
+            Finding("info", CHECK, "all", one_line(f"not checked: {error}"), is_gap=True),
+        ]
     if problems:
         subject = ", ".join(sorted(set(problems)))
-        findings.append(Finding("info", CHECK, subject, "not checked: no response"))
+        findings.append(Finding("info", CHECK, subject, "not checked: no response"), is_gap=True)
     if topic_hours and not findings:
         text = (
             f"{counted(len(topic_hours), 'topic')} with a retention, and no broker too short for it"

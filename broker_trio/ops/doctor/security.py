@@ -26,14 +26,25 @@ async def security_findings(cluster: Cluster) -> list[Finding]:
     asked = await accounts.reports()
     reports = {server.address: report for server, report in asked.answers.items()}
     if not reports and any(isinstance(one, AccessRefused) for one in asked.problems.values()):
-        return [Finding("info", "accounts", "cluster", "not checked: that needs an administrator")]
+        return [
+            Finding(
+                "info",
+                "accounts",
+                "cluster",
+                "not checked: that needs an administrator",
+                is_gap=True,
+            )
+        ]
     findings = list(judge_reports(reports))
     if all(report.mode == "disabled" for report in reports.values()):
         return findings
     try:
         short = await accounts.with_short_secrets()
     except ClientError as error:
-        return [*findings, Finding("info", "secrets", "cluster", f"not checked: {error}")]
+        return [
+            *findings,
+            Finding("info", "secrets", "cluster", f"not checked: {error}", is_gap=True),
+        ]
     if short:
         text = f"a secret of fewer than {SECRET_CHARS_ADVISED} characters can be guessed"
         advice = (

@@ -296,7 +296,10 @@ def test_doctor_reports_problems_of_a_real_cluster(tmp_path: Path) -> None:
         tree = cluster.json("doctor")
         assert tree["verdict"]["fail"] == 0
         assert {f["check"] for f in tree["findings"]} >= {"agreement", "way to nameserver", "clock"}
-        text = cluster.run("doctor").stdout
+        short = cluster.run("doctor").stdout.splitlines()
+        assert not [line for line in short if line.startswith("ok")]
+        assert short[-1].endswith("--all lists every check")
+        text = cluster.run("doctor", "--all").stdout
         assert "way to nameserver" in text
         assert "broker-a/1" not in text  # it has no slave: one name is enough
         own = [f["subject"] for f in tree["findings"] if f["check"] == "open files"]
