@@ -21,6 +21,7 @@ from broker_trio.model.errors import ConfigError
 from broker_trio.ops.errors import Failure, sole_error
 
 COMMANDS: Final[dict[str, tuple[str, str]]] = {
+    "status": ("broker_trio.cli.status:status", "Show all servers and pairs, and what to do next."),
     "up": ("broker_trio.cli.up.command:up", "Start a local cluster in one terminal."),
     "nameserver": (
         "broker_trio.cli.servers.command:nameserver",
@@ -101,14 +102,14 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
 """Module and help text of each command: `--help` imports none of them."""
 SECTIONS: Final = {
     "Every day": (
-        "up", "doctor", "cluster", "topic", "group", "produce", "consume", "runbook",
+        "status", "up", "doctor", "cluster", "topic", "group", "produce", "consume",
     ),
     "Messages and clients": (
         "message", "offset", "dlq", "timer", "transaction", "client", "account", "whoami",
     ),
     "Failures and repair": (
-        "events", "pair", "switchover", "promote", "degrade", "undegrade", "fence", "verify",
-        "backup",
+        "runbook", "events", "pair", "switchover", "promote", "degrade", "undegrade", "fence",
+        "verify", "backup",
     ),
     "Run a server": ("nameserver", "broker", "proxy", "console", "canary", "worker"),
     "Install": ("init", "secure", "bundle", "migrate", "completion"),

@@ -34,14 +34,13 @@ EXPLANATIONS: Final = {
 """Words for a task that no single command does."""
 
 MEANT: Final[dict[str, tuple[str, ...]]] = {
-    "status": ("doctor", "cluster list", "pair status"),
-    "health": ("doctor",),
+    "health": ("status", "doctor"),
     "capacity": ("bench capacity",),
     "check": ("doctor",),
     "info": ("cluster list", "cluster info"),
     "list": ("topic list", "group list", "cluster list"),
     "ls": ("topic list", "group list", "cluster list"),
-    "ps": ("cluster list",),
+    "ps": ("status",),
     "brokers": ("cluster list",),
     "nameservers": ("cluster nameservers",),
     "topics": ("topic list",),
@@ -80,9 +79,9 @@ MEANT: Final[dict[str, tuple[str, ...]]] = {
     "symptoms": ("runbook symptoms",),
     "troubleshoot": ("runbook symptoms",),
     "ui": ("console",),
-    "cluster status": ("doctor", "cluster list"),
-    "cluster health": ("doctor",),
+    "cluster health": ("status", "doctor"),
     "cluster brokers": ("cluster list",),
+    "topic status": ("topic describe",),
     "topic lag": ("group lag",),
     "topic send": ("produce", "message send"),
     "topic read": ("consume", "message peek"),
@@ -92,15 +91,15 @@ MEANT: Final[dict[str, tuple[str, ...]]] = {
     "group reset": ("offset reset",),
     "group offsets": ("offset show",),
     "offset lag": ("group lag",),
-    "pair list": ("cluster list",),
-    "pair ls": ("cluster list",),
+    "pair list": ("status",),
+    "pair ls": ("status",),
     "pair failover": ("promote", "switchover"),
 }
 """The commands that were meant, by what was typed."""
 
 SYNONYMS: Final = (
-    ("describe", "show", "info", "status", "get"),
-    ("list", "ls", "show", "status", "peek"),
+    ("describe", "show", "info", "get"),
+    ("list", "ls", "show", "peek"),
     ("create", "add", "new", "take"),
     ("delete", "remove", "rm", "del", "drop", "cancel", "dismiss"),
     ("change", "update", "alter", "edit", "set", "config", "reset"),

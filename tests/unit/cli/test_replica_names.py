@@ -74,7 +74,7 @@ def pair(request) -> RoutedPair:
 
 
 @pytest.mark.parametrize(
-    "typed", ["cluster list", "topic route orders", "doctor", "doctor --all", "events", "verify"]
+    "typed", ["cluster list", "topic route orders", "status", "doctor --all", "events", "verify"]
 )
 def test_output_shows_each_replica_by_its_name_beside_its_own_host(pair, typed):
     text = pair.run(*typed.split()).output
