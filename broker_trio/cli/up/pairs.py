@@ -1,50 +1,41 @@
-"""Watches the pairs that `up` started: whether each is healthy, and which replica is its master.
+"""Watches the cluster that `up` started: whether it is healthy, and which replicas are masters.
 
-    status of each replica ─┬─▶ verdict        `up` is ready when every pair is healthy and routed
-    routes of a nameserver ─┘                  changes of roles are shown while it runs
+    the answer of `status`       `up` is ready once its servers are healthy, and shows what changes
+    the status of each replica   changes of roles, which are events of `up --json`
 
-The verdict of `pair status` has the master, any problem, and what to do next. A replica's
-`kept.established` is its current epoch record, which lists the in-sync replicas (`members`) and the
-copies that a send needs (`min`).
-
-A new pair is healthy within a second, once its slave is in sync. Until then its verdict is
-"degraded", which needs no action and is not shown.
+A replica's `kept.established` is its current epoch record, with the copies that a send needs
+(`min`). A new pair is degraded for a moment, until its slave is in sync, which is not shown.
 """
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import trio
+from msgspec.structs import replace
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of
-from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
-from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import MASTER_STATES, DurableState, MemberStatus, state_name
-from broker_trio.remoting.client import RemotingClient, Unreachable, connect_tcp
-from broker_trio.wire.bodies.route import decode_cluster_info
+from broker_trio.ops.status.answer import ClusterStatus, ExpectedServer
+from broker_trio.ops.status.gather import ServerSurvey
+from broker_trio.ops.status.judge import judge_status
+from broker_trio.ops.status.text import list_concern_lines, summarize
+from broker_trio.remoting.client import RemotingClient, connect_tcp
 
 if TYPE_CHECKING:
     from broker_trio.cli.up.plan import Process, UpPlan
 
-POLL_S: Final = 0.1  # until all are healthy, and while a replica is missing
+POLL_S: Final = 0.1  # until the cluster is ready
 WATCH_S: Final = 0.5
 ASK_S: Final = 1.0
 STILL_S: Final = 3.0  # how long failover is paused so that all replicas can be stopped
 REPORT_S: Final = 1.0
 PROBLEM_AFTER_S: Final = 2.0  # One missed response on a busy machine is no lost replica.
 SLOW_START_AFTER_S: Final = 10.0  # A longer wait is explained, although it needs no action.
-
-
-class Obstacle(NamedTuple):
-    """Why `up` is not ready yet. `is_passing` marks a normal, transient state of a start."""
-
-    text: str
-    is_passing: bool
 
 
 class ReplicaSeen(NamedTuple):
@@ -60,10 +51,6 @@ class ReplicaSeen(NamedTuple):
     @property
     def is_master(self) -> bool:
         return self.status is not None and self.status.state in MASTER_STATES
-
-    @property
-    def is_degraded(self) -> bool:
-        return self.is_master and self.kept is not None and len(self.kept.established.members) == 1
 
     @property
     def broker_id(self) -> int:
@@ -90,78 +77,86 @@ class ReplicaSeen(NamedTuple):
         return f"{state}, epoch {kept.established.epoch.counter}, {copies}"
 
 
-def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") -> Obstacle | None:
-    """What a pair still waits for, by its verdict; None where it is healthy."""
-    name = replicas[0].process.broker_name
-    statuses = [one.status for one in replicas if one.status is not None]
-    silent = [one.process.label_with_host for one in replicas if one.status is None]
-    found = verdict(PairView.of(name, statuses))
-    todo = found.instruction
-    # There is no master yet. That is a normal start, as long as every replica responds.
-    if not found.master:
-        states = [f"{one.process.label_with_host} is {one.state_for_people}" for one in replicas]
-        return Obstacle(f"no master yet: {', '.join(states)}", is_passing=not silent)
-    if not found.problem:
-        return None
-    # The pair needs an operator, and the verdict names the command.
-    if todo.command and todo.kind != "wait":
-        text = f"{name}: {todo.text}\n next: {todo.command}{nameserver_option}"
-        return Obstacle(text, is_passing=False)
-    if silent:
-        return Obstacle(f"{name}: {found.problem}; no response from {silent[0]}", is_passing=False)
-    slaves = [one.process.label_with_host for one in replicas if not one.is_master]
-    # The usual state of a new pair: a slave is connected (`follower`), and not yet in sync.
-    is_joining = any(one.is_degraded and one.status and one.status.follower for one in replicas)
-    if slaves and is_joining:
-        return Obstacle(f"{name}: waiting until {slaves[0]} is in sync", is_passing=True)
-    return Obstacle(f"{name}: {found.problem}", is_passing=True)
+def is_ready(status: ClusterStatus) -> bool:
+    """Return whether clients can begin. Damage in a store may last, so it is only shown."""
+    is_up = all(not server.problem for server in status.servers)
+    return is_up and all(not pair.problem or pair.verdict == "verify" for pair in status.pairs)
+
+
+def describe_concerns(status: ClusterStatus) -> str:
+    """Describe the cluster without advice on dead servers, which `up` reports and restarts."""
+    dead = {one.name for one in status.servers if not one.is_up}
+    concerns = tuple(one for one in status.concerns if one.subject not in dead)
+    lines = list_concern_lines(replace(status, concerns=concerns)) or [summarize(status)]
+    running = {one.broker_name for one in status.servers if one.is_up}
+    advice = [f"next: {one.command}" for one in concerns if one.command and one.subject in running]
+    return "\n".join([*lines, *advice[:1]])
 
 
 class WatchedPairs:
-    """All pairs of a plan. Plans without pairs are healthy at once, and never change."""
+    """All pairs of a plan. Plans without pairs are ready at once, and never change."""
 
     def __init__(self, plan: "UpPlan", nameserver_option: str) -> None:
         self._plan = plan
         self._nameserver_option = nameserver_option
         self._connect = plan.identity.connect or connect_tcp
         self._replicas = [process for process in plan.brokers if process.peer]
+        self._expected = [
+            ExpectedServer("broker" if one.broker_name else "nameserver", one.address, one.label)
+            for one in plan.processes
+        ]
         self.seen: dict[str, ReplicaSeen] = {
             process.instance: ReplicaSeen(process, None) for process in plan.brokers
         }
 
-    async def wait_healthy(self, notify: Callable[[str], None]) -> None:
-        """Wait until all pairs are healthy and routed; pass a problem or long wait to `notify`."""
+    async def wait_healthy(self, notify: Callable[[str], None]) -> ClusterStatus | None:
+        """Wait until the cluster is ready, and return its status, or None if it has no pairs.
+
+        `notify` gets a dead server once that has lasted a while, and the rest if the start is slow.
+        """
         if not self._replicas:
-            return
+            return None
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
             began = trio.current_time()
             reported_at = began
-            passing_at = began  # the last poll that found nothing but an ordinary start
-            while obstacle := await self._find_obstacle(cluster):
+            all_up_at = began
+            while not is_ready(status := await self._fetch_status(cluster)):
                 now = trio.current_time()
-                if obstacle.is_passing:
-                    passing_at = now
-                # Report a real problem once it has lasted a while, and a normal start only if it is
-                # slow.
-                is_due = now - passing_at >= PROBLEM_AFTER_S or now - began >= SLOW_START_AFTER_S
+                if all(server.is_up for server in status.servers):
+                    all_up_at = now
+                is_due = now - all_up_at >= PROBLEM_AFTER_S or now - began >= SLOW_START_AFTER_S
                 if is_due and now - reported_at >= REPORT_S:
                     reported_at = now
-                    notify(obstacle.text)
+                    notify(describe_concerns(status))
                 await trio.sleep(POLL_S)
+            await self._poll(cluster)
+        return status
 
-    async def watch(self, changed: Callable[[ReplicaSeen], None]) -> None:
-        """Call `changed` for each replica whose role or state changes, until cancelled."""
+    async def watch(
+        self, changed: Callable[[ReplicaSeen], None], notify: Callable[[str], None] | None
+    ) -> None:
+        """Report each change of a replica's role or state to `changed`, until cancelled.
+
+        After a change or a silence, `notify` gets the cluster's concerns until it is healthy again.
+        """
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
+            is_troubled = False
             while self._replicas:
                 before = dict(self.seen)
                 await self._poll(cluster)
                 for name, now in self.seen.items():
                     if now.status is None:
                         self.seen[name] = before[name]
+                        is_troubled = True
                     elif now.is_master != before[name].is_master or now.state != before[name].state:
                         changed(now)
+                        is_troubled = True
+                if is_troubled and notify is not None:
+                    status = await self._fetch_status(cluster)
+                    notify(describe_concerns(status))
+                    is_troubled = not status.is_healthy
                 await trio.sleep(WATCH_S)
 
     async def hold_still(self, notify: Callable[[str], None]) -> None:
@@ -195,33 +190,9 @@ class WatchedPairs:
             for process in self._replicas:
                 nursery.start_soon(ask, process)
 
-    async def _find_obstacle(self, cluster: Cluster) -> Obstacle | None:
-        await self._poll(cluster)
-        for name in self._plan.names:
-            replicas = [one for one in self.seen.values() if one.process.broker_name == name]
-            if obstacle := why_not_healthy(replicas, self._nameserver_option):
-                return obstacle
-        for nameserver in self._plan.nameservers:
-            routed = await _fetch_registered_addresses(cluster, nameserver.address)
-            for one in self.seen.values():
-                key = (one.process.broker_name, one.broker_id)
-                if one.process.peer and routed.get(key) != one.process.address:
-                    text = f"{nameserver.label} does not show {one.process.label_with_host} yet"
-                    return Obstacle(text, is_passing=True)
-        return None
+    async def _fetch_status(self, cluster: Cluster) -> ClusterStatus:
+        seen = await ServerSurvey(cluster, self._expected, ASK_S).run()
+        return judge_status(seen, self._expected, complete=self._add_option)
 
-
-async def _fetch_registered_addresses(
-    cluster: Cluster, nameserver: str
-) -> dict[tuple[str, int], str]:
-    """The addresses that a nameserver has registered, by broker name and broker id."""
-    try:
-        response = await cluster.calls.ask(nameserver, RequestCode.GET_BROKER_CLUSTER_INFO)
-    except (ClientError, Unreachable):
-        return {}
-    info = decode_cluster_info(response.body, response.serialize)
-    return {
-        (name, broker_id): address
-        for name, data in info.broker_addr_table.items()
-        for broker_id, address in data.broker_addrs.items()
-    }
+    def _add_option(self, command: str) -> str:
+        return command + self._nameserver_option if command.startswith("broker-trio ") else command

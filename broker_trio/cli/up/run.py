@@ -93,13 +93,15 @@ async def _start_and_wait(
         if fleet.failed:
             await ending.asked.wait()
             return
-        await pairs.wait_healthy(view.missing)
+        status = await pairs.wait_healthy(view.missing)
         console = UpConsole(fleet.plan, environ)
         proxies = [UpProxy(fleet.plan, environ)] if has_packages() else []
         for one in (console, *proxies):
             await nursery.start(one.serve, view.on_demand_died)
-        view.ready(fleet.children, pairs.seen, console.url, [one.address for one in proxies])
-        nursery.start_soon(pairs.watch, view.changed)
+        view.ready(
+            fleet.children, pairs.seen, console.url, [one.address for one in proxies], status
+        )
+        nursery.start_soon(pairs.watch, view.changed, view.missing if view.shows_concerns else None)
         if view.live:
             nursery.start_soon(_show_rates, fleet, view)
         await ending.asked.wait()

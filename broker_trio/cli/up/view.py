@@ -24,10 +24,12 @@ import click
 from rich.console import Console
 from rich.live import Live
 
-from broker_trio.cli.common.output import Column, print_json, print_table
+from broker_trio.cli.common.output import Column, draw, print_json, print_table
 from broker_trio.cli.common.progress import cut_line
+from broker_trio.cli.common.status_screen import make_pair_table
 from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
 from broker_trio.cli.up.monitoring import UpMonitoring
+from broker_trio.cli.up.pairs import describe_concerns
 from broker_trio.cli.up.plan import Process
 from broker_trio.cli.up.scrape import Totals
 from broker_trio.cli.up.secure import SecureFiles
@@ -36,6 +38,7 @@ from broker_trio.model.addresses import is_loopback
 from broker_trio.model.names import replica_name
 from broker_trio.ops.connection.advice import option_for
 from broker_trio.ops.connection.default_nameservers import ENVIRONMENT, unasked_nameservers
+from broker_trio.ops.status.answer import ClusterStatus
 from broker_trio.proxy import PROXY_PACKAGES
 
 if TYPE_CHECKING:
@@ -54,11 +57,13 @@ COLUMNS: Final = (
 class UpView(Protocol):
     """Receives the events of the cluster that `up` runs.
 
-    `waiting` says why a server is not ready yet, and `missing` what a pair lacks to be healthy.
-    `changed` reports a replica's new role or state. With `live`, `rates` is called each second.
+    `waiting` says why a server is not ready yet, and `missing` what the cluster lacks to be
+    healthy; after the start, only with `shows_concerns`. `changed` reports a replica's new role or
+    state. With `live`, `rates` is called each second.
     """
 
     live: bool
+    shows_concerns: bool
 
     def starting(self, directory: Path, *, ephemeral: bool) -> None: ...
 
@@ -72,6 +77,7 @@ class UpView(Protocol):
         seen: Mapping[str, "ReplicaSeen"],
         console: str,
         proxies: Sequence[str],
+        status: ClusterStatus | None = None,
     ) -> None: ...
 
     def rates(self, text: str) -> None: ...
@@ -128,6 +134,7 @@ class JsonView:
     """Lines of JSON on stdout, without rates: programs read /metrics themselves."""
 
     live = False
+    shows_concerns = False
 
     def __init__(
         self, secure: SecureFiles | None = None, monitoring: UpMonitoring | None = None
@@ -150,6 +157,7 @@ class JsonView:
         seen: Mapping[str, "ReplicaSeen"],
         console: str,
         proxies: Sequence[str],
+        status: ClusterStatus | None = None,
     ) -> None:
         more = {"console": console, "proxies": [{"address": one} for one in proxies]}
         print_json(described(children, seen) | more | self._access | self._monitoring)
@@ -198,6 +206,8 @@ class JsonView:
 class UpScreen:
     """A table, the next commands to try, and on a terminal a line of rates that is rewritten."""
 
+    shows_concerns = True
+
     def __init__(
         self,
         *,
@@ -233,7 +243,7 @@ class UpScreen:
     def _print_if_changed(self, subject: str, reason: str) -> None:
         if self._last_reasons.get(subject) != reason:
             self._last_reasons[subject] = reason
-            click.echo(reason)
+            self._say(reason)
 
     def ready(
         self,
@@ -241,6 +251,7 @@ class UpScreen:
         seen: Mapping[str, "ReplicaSeen"],
         console: str,
         proxies: Sequence[str],
+        status: ClusterStatus | None = None,
     ) -> None:
         nameservers = [(c, 0, "nameserver") for c in children if c.plan.kind == "nameserver"]
         brokers = ordered(children, seen)
@@ -257,6 +268,10 @@ class UpScreen:
             for child, _, role in [*nameservers, *brokers]
         ]
         print_table("", COLUMNS, rows)
+        if status is not None:
+            click.echo()
+            draw(make_pair_table(status))
+            self.missing(describe_concerns(status))
         click.echo(f"\nConsole: {console}")
         endpoints = ";".join(proxies) or f"no proxy; {install_hint(*PROXY_PACKAGES)}"
         click.echo(f"gRPC clients: {endpoints}")
@@ -291,10 +306,6 @@ class UpScreen:
         what = f"{child.plan.label_with_host} (pid {child.pid}) exited: {ending(child.exit_code)}"
         if again_s:
             self._say(f"{what}; restarting it in {again_s:g} s.")
-            if child.plan.broker_name and not self._is_auto:
-                other = replica_name(child.plan.broker_name, 3 - child.plan.replica_id)
-                promote = f"broker-trio promote{self._option} {shlex.quote(other)} --one-copy"
-                self._say(f"Was it the master? {promote}")
             return
         self._end_line()
         if problem := child.start_problem():
@@ -417,10 +428,10 @@ def advice(
         "",
         "Try, in another terminal:",
         *(f"  {line}" for line in (secure.exports() if secure else ())),
+        f"  broker-trio status{option}",
         f"  seq 10 | broker-trio produce{option} hello",
         f"  broker-trio consume{option} hello --group readers --from-first",
         f"  broker-trio topic list{option}",
-        f"  broker-trio cluster list{option}",
         *(f"  curl http://{master.http}/metrics" for master in masters[:1] if not secure),
     ]
     if paired:
@@ -435,7 +446,7 @@ def advice(
                 if is_auto
                 else [f"  broker-trio promote{option} {shlex.quote(slave)} --one-copy"]
             ),
-            f"  broker-trio pair status{option} {shlex.quote(plan.broker_name)}",
+            f"  broker-trio status{option}",
         ]
     return "\n".join([*lines, "Ctrl-C stops everything.", ""])
 

@@ -8,6 +8,7 @@ import trio
 
 from broker_trio.cli.up import pairs
 from broker_trio.cli.up.plan import make_plan
+from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.pair import (
     DurableState,
     Epoch,
@@ -16,6 +17,7 @@ from broker_trio.model.pair import (
     PairState,
     ReplicationLag,
 )
+from broker_trio.ops.status.observation import BrokerResponse, NameserverResponse, Observation
 
 EPOCH = Epoch(1, "A")
 MASTER = "127.0.0.1:10911"
@@ -23,11 +25,14 @@ SLAVE = "127.0.0.1:10921"
 
 
 def report(address: str, phase: str) -> MemberStatus | str:
-    """A first start: the slave is `detached`, then `joining`, then `in sync`. Or it is `lost`."""
-    members = ("A", "B") if phase == "in sync" else ("A",)
+    """A first start: the slave is `detached`, then `joining`, then `in sync`.
+
+    Or it is `lost`, or has been `emptied`.
+    """
+    members = {"in sync": ("A", "B"), "emptied": ("A", "C")}.get(phase, ("A",))
     record = EpochRecord(epoch=EPOCH, members=members, min=2, floor=EPOCH, prev=EPOCH, start=0)
     if address == MASTER:
-        is_attached = phase in {"joining", "in sync"}
+        is_attached = phase in {"joining", "in sync", "emptied"}
         lag = ReplicationLag(replica_id=2, bytes=0, messages=0, ms=0, in_sync=True)
         return MemberStatus(
             broker_name="broker-a",
@@ -66,11 +71,21 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable:
                     return report(address, phase)
             return report(address, "in sync")
 
-        async def fetch_routes(*_: object) -> dict[tuple[str, int], str]:
-            return {("broker-a", 0): MASTER, ("broker-a", 2): SLAVE}
+        async def survey(_self: object) -> Observation:
+            found = {one: await status_of(None, one, "") for one in (MASTER, SLAVE)}
+            statuses = {at: one for at, one in found.items() if isinstance(one, MemberStatus)}
+            silent = {at: one for at, one in found.items() if isinstance(one, str)}
+            return Observation(
+                nameservers=(NameserverResponse("127.0.0.1:9876"),),
+                brokers=tuple(
+                    BrokerResponse("broker-a", address, broker_id, silent.get(address, ""))
+                    for address, broker_id in ((MASTER, 0), (SLAVE, 2))
+                ),
+                pairs=(PairView("broker-a", statuses, {}, silent, 0),),
+            )
 
         monkeypatch.setattr(pairs, "status_of", status_of)
-        monkeypatch.setattr(pairs, "_fetch_registered_addresses", fetch_routes)
+        monkeypatch.setattr(pairs.ServerSurvey, "run", survey)
         printed: set[str] = set()
         plan = make_plan(
             tmp_path,
@@ -81,7 +96,7 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable:
             single=False,
             free_block=lambda _offsets, _taken: 20_000,
         )
-        await pairs.WatchedPairs(plan, "").wait_healthy(printed.add)
+        await pairs.WatchedPairs(plan, " -n 127.0.0.1:7").wait_healthy(printed.add)
         return printed
 
     return start
@@ -98,8 +113,17 @@ async def test_lost_slave_is_named_with_its_host(start, autojump_clock):
 
 
 async def test_long_copy_is_explained_without_an_alarm(start, autojump_clock):
-    printed = await start(("joining", 15))
-    assert printed == {"broker-a: waiting until broker-a/2 on 127.0.0.1 is in sync"}
+    (text,) = await start(("joining", 15))
+    assert text.startswith("waiting: ")
+    assert "until broker-a/2 on 127.0.0.1, which is replicating, is in sync" in text
+    assert "problem" not in text
+    assert "undegrade" not in text
+
+
+async def test_wait_for_an_emptied_slave_names_the_command_that_ends_it(start, autojump_clock):
+    (text,) = await start(("emptied", 15))
+    assert "a new or replaced disk" in text
+    assert text.endswith("\nnext: broker-trio degrade broker-a/1 -n 127.0.0.1:7")
 
 
 async def test_slave_that_runs_but_never_attaches_is_reported(start, autojump_clock):

@@ -105,7 +105,7 @@ def list_outputs(ready: dict[str, Any]) -> Iterator[tuple[str, str]]:
     """Everything that lists replicas, as a person reads it."""
     option = ("-n", ";".join(ready["nameservers"]))
     for typed in (
-        "cluster list", "topic route orders", "pair status broker-a", "doctor", "doctor --all",
+        "cluster list", "topic route orders", "pair status broker-a", "status", "doctor --all",
         "events", "verify",
     ):  # fmt: skip
         yield typed, invoke(*typed.split(), *option, env={"COLUMNS": "300"}).stdout
@@ -122,7 +122,9 @@ def test_doctor_names_the_bundled_nghttp2(tmp_path: Path) -> None:
         socket.create_connection(split_address(ready["proxies"][0]["address"])).close()
         named = r"HTTP/2 +this installation: .*ngh2 \d"
         wait_for(
-            lambda: re.search(named, invoke("doctor", *option, env={"COLUMNS": "300"}).stdout),
+            lambda: re.search(
+                named, invoke("doctor", "--all", *option, env={"COLUMNS": "300"}).stdout
+            ),
             "the line on HTTP/2",
             DEADLINE_S,
         )

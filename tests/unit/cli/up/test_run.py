@@ -36,6 +36,7 @@ class Interrupted:
     """A view whose reader presses Ctrl-C as soon as everything is ready."""
 
     live = False
+    shows_concerns = False
 
     def __init__(self) -> None:
         self.printed: list[object] = []

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from broker_trio.cli.up.children import Child, Ready
-from broker_trio.cli.up.pairs import ReplicaSeen, why_not_healthy
+from broker_trio.cli.up.pairs import ReplicaSeen
 from broker_trio.cli.up.plan import Process
 from broker_trio.cli.up.run import Ending
 from broker_trio.cli.up.scrape import Totals, sum_of
@@ -224,24 +224,9 @@ def status_of(state: str, master: str, members: tuple[str, ...], me: str) -> Mem
     )
 
 
-def test_wait_for_an_emptied_slave_names_the_command_that_ends_it(
-    child: Callable[..., Child],
-) -> None:
-    master = status_of("owner", master="B", members=("lost", "B"), me="B")
-    emptied = status_of("learner", master="B", members=(), me="A")
-    replicas = [
-        ReplicaSeen(child(replica_id=1, peer="x:1").plan, master),
-        ReplicaSeen(child(replica_id=2, peer="x:1").plan, emptied),
-    ]
-    cause, command = why_not_healthy(replicas, " -n 127.0.0.1:7").text.splitlines()
-    assert "a new or replaced disk" in cause
-    assert command == " next: broker-trio degrade broker-a/1 -n 127.0.0.1:7"
-
-
-def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
+def test_views_show_the_roles_that_replicas_report(
     child: Callable[..., Child], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Whatever is missing is named; roles come from what replicas say, not from their numbers."""
     first, second = child(replica_id=1, peer="x:1"), child(replica_id=2, peer="x:1")
 
     def seen(states: tuple[str, str], members: tuple[str, ...]) -> list[ReplicaSeen]:
@@ -250,17 +235,7 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
             ReplicaSeen(one.plan, status_of(state, "B", members, me)) for one, state, me in pairs
         ]
 
-    assert (
-        "no master yet"
-        in why_not_healthy([ReplicaSeen(first.plan, None), ReplicaSeen(second.plan, None)]).text
-    )
-    assert (
-        "no master yet" in why_not_healthy(seen(("detached", "owner, no lease"), ("A", "B"))).text
-    )
-    assert "is in sync" in why_not_healthy(seen(("learner", "owner"), ("B",))).text
-    assert "catching up" in why_not_healthy(seen(("catching up", "owner"), ("A", "B"))).text
     healthy = seen(("slave", "owner"), ("A", "B"))
-    assert why_not_healthy(healthy) is None
     table = {one.process.instance: one for one in healthy}
     JsonView().ready([first, second], table, CONSOLE, [PROXY])
     JsonView().changed(healthy[1])
@@ -293,7 +268,6 @@ def test_dead_replica_is_announced_to_restart(
     assert not end.failed
     assert not end.asked.is_set()
     assert "signal 9; restarting it in 30 s" in text
-    assert "broker-trio promote -n 127.0.0.1:1 broker-a/2 --one-copy" in text
     assert "broker-a/1 on 127.0.0.1 is back, pid 4711" in text
 
 
