@@ -15,6 +15,7 @@ from types import MappingProxyType
 from typing import Final, Literal, NamedTuple
 
 from broker_trio.model.plurals import counted
+from broker_trio.ops.text import one_line
 
 Level = Literal["ok", "info", "warn", "fail"]
 WEIGHT: Final[dict[Level, int]] = {"ok": 0, "info": 1, "warn": 2, "fail": 3}
@@ -34,6 +35,11 @@ class Finding(NamedTuple):
     text: str
     advice: str = ""
     is_gap: bool = False
+
+
+def note_gap(check: str, subject: str, why: object) -> Finding:
+    """Return the note that a check could not be made."""
+    return Finding("info", check, subject, one_line(f"not checked: {why}"), is_gap=True)
 
 
 class FindingCounts(NamedTuple):

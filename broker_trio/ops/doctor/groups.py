@@ -16,7 +16,7 @@ from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.diagnosis.causes import Diagnosis, command
 from broker_trio.ops.diagnosis.diagnose import diagnose_worst
-from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.doctor.findings import Finding, note_gap
 from broker_trio.ops.text import one_line
 
 CHECK: Final = "consumer group"
@@ -27,7 +27,7 @@ async def group_findings(cluster: Cluster, target: ClusterTarget) -> list[Findin
     try:
         diagnoses, others = await diagnose_worst(cluster, target)
     except ClientError as error:
-        return [Finding("info", CHECK, "all", one_line(f"not checked: {error}"), is_gap=True)]
+        return [note_gap(CHECK, "all", error)]
     findings = [finding for one in diagnoses for finding in findings_of(one, target)]
     if others:
         text = f"{counted(others, 'more group')} with lag, not diagnosed"

@@ -13,7 +13,7 @@ from broker_trio.client.admin.loss.space import CannotFree, SpaceFreer
 from broker_trio.model.names import TRANS_CHECK_MAX_TIME_TOPIC, dlq_topic
 from broker_trio.ops.diagnosis.causes import command
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen
-from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.doctor.findings import Finding, note_gap
 from broker_trio.ops.text import one_line
 from broker_trio.wire.retention import OverdueHold
 
@@ -35,9 +35,7 @@ async def overdue_findings(cluster: Cluster, brokers: list[BrokerSeen]) -> list[
         findings.append(Finding("warn", CHECK, "all", text, command("group", "list")))
     for broker, problem in sorted(asked.problems.items()):
         if not isinstance(problem, CannotFree):  # Apache's broker keeps nothing that has expired.
-            findings.append(
-                Finding("info", CHECK, broker, one_line(f"not checked: {problem}"), is_gap=True)
-            )
+            findings.append(note_gap(CHECK, broker, problem))
     return findings
 
 

@@ -31,8 +31,7 @@ from broker_trio.model.settings.placement import BrokerRetention, retention_hour
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.diagnosis.causes import command
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen
-from broker_trio.ops.doctor.findings import Finding
-from broker_trio.ops.text import one_line
+from broker_trio.ops.doctor.findings import Finding, note_gap
 
 CHECK: Final = "topic retention"
 LETTERS_READ_MAX: Final = 256  # of one group on one broker, the oldest waiting ones
@@ -56,13 +55,10 @@ async def retention_findings(cluster: Cluster, brokers: list[BrokerSeen]) -> lis
                     cluster, dead.group, queue, topic_hours, retentions
                 )
     except ClientError as error:
-        return [
-            *findings,
-            Finding("info", CHECK, "all", one_line(f"not checked: {error}"), is_gap=True),
-        ]
+        return [*findings, note_gap(CHECK, "all", error)]
     if problems:
         subject = ", ".join(sorted(set(problems)))
-        findings.append(Finding("info", CHECK, subject, "not checked: no response"), is_gap=True)
+        findings.append(note_gap(CHECK, subject, "no response"))
     if topic_hours and not findings:
         text = (
             f"{counted(len(topic_hours), 'topic')} with a retention, and no broker too short for it"

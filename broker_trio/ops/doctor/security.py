@@ -13,7 +13,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import listed
 from broker_trio.client.errors import AccessRefused, ClientError
 from broker_trio.model.access.secret import SECRET_CHARS_ADVISED
-from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.doctor.findings import Finding, note_gap
 from broker_trio.wire.access.reports import AccessReport
 
 
@@ -26,25 +26,14 @@ async def security_findings(cluster: Cluster) -> list[Finding]:
     asked = await accounts.reports()
     reports = {server.address: report for server, report in asked.answers.items()}
     if not reports and any(isinstance(one, AccessRefused) for one in asked.problems.values()):
-        return [
-            Finding(
-                "info",
-                "accounts",
-                "cluster",
-                "not checked: that needs an administrator",
-                is_gap=True,
-            )
-        ]
+        return [note_gap("accounts", "cluster", "that needs an administrator")]
     findings = list(judge_reports(reports))
     if all(report.mode == "disabled" for report in reports.values()):
         return findings
     try:
         short = await accounts.with_short_secrets()
     except ClientError as error:
-        return [
-            *findings,
-            Finding("info", "secrets", "cluster", f"not checked: {error}", is_gap=True),
-        ]
+        return [*findings, note_gap("secrets", "cluster", error)]
     if short:
         text = f"a secret of fewer than {SECRET_CHARS_ADVISED} characters can be guessed"
         advice = (

@@ -78,9 +78,13 @@ def pair(request) -> RoutedPair:
 )
 def test_output_shows_each_replica_by_its_name_beside_its_own_host(pair, typed):
     text = pair.run(*typed.split()).output
-    shown = re.findall(r"broker-a/(\d)(?: on | at | +(?:master|slave) +)mq-(\d)", text)
+    shown = re.findall(r"broker-a/(\d)(?: on | at | +(?:master +|slave +)?)mq-(\d)", text)
     assert set(shown) == {("1", "1"), ("2", "2")}, text
     assert not re.search(r"broker-a-?\d|broker-a (at|on) |slave \d|\b\d=mq", text), text
+
+
+def test_short_report_of_doctor_names_a_check_that_could_not_be_made(pair):
+    assert re.search(r"consumer group +all: not checked", pair.run("doctor").stdout)
 
 
 def test_json_keeps_its_names(pair):
