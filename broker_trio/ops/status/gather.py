@@ -30,7 +30,7 @@ from broker_trio.ops.diagnosis.facts import OBSERVE_S
 from broker_trio.ops.status.alerts import AlertsUnread, fetch_alerts
 from broker_trio.ops.status.answer import ClusterStatus, ExpectedServer, FiringAlert, GroupStatus
 from broker_trio.ops.status.judge import judge_status
-from broker_trio.ops.status.observation import BrokerResponse, NameserverResponse, Observation
+from broker_trio.ops.status.observation import BrokerReply, NameserverReply, Observation
 from broker_trio.ops.status.servers import broker_name_of, find_pair
 from broker_trio.ops.text import now_ms
 from broker_trio.ops.views.drained import drained
@@ -125,10 +125,10 @@ class ServerSurvey:
         self._within_s = within_s
         self._asked: set[str] = set()  # addresses
         self._replicas: dict[str, set[str]] = {}  # addresses by broker name
-        self._nameservers: dict[str, NameserverResponse] = {}
+        self._nameservers: dict[str, NameserverReply] = {}
         self._registered: dict[str, ClusterInfo] = {}  # by the nameserver's address
         self._absent: dict[str, dict[str, int]] = {}
-        self._brokers: dict[str, BrokerResponse] = {}  # by address
+        self._brokers: dict[str, BrokerReply] = {}  # by address
         self._views: dict[str, PairView] = {}
         self._named_by_brokers: set[str] = set()  # nameservers
         self._refusal: ClientError | None = None
@@ -189,10 +189,10 @@ class ServerSurvey:
         except FAILURES as error:
             if isinstance(error, AccessRefused | TlsRefused):
                 self._refusal = error
-            self._nameservers[address] = NameserverResponse(address, str(error))
+            self._nameservers[address] = NameserverReply(address, str(error))
             return
         self._registered[address] = info
-        self._nameservers[address] = NameserverResponse(address, facts=facts)
+        self._nameservers[address] = NameserverReply(address, facts=facts)
         for name, ids in absent.items():
             self._absent[name] = self._absent.get(name, {}) | ids
             self._add_brokers(nursery, name, [])
@@ -282,10 +282,10 @@ class ServerSurvey:
             summary = Summary.of(await self._ask_briefly(address, ask_runtime))
             facts = await self._fetch_facts(address)
         except FAILURES as error:
-            self._brokers[address] = BrokerResponse(name, address, None, str(error))
+            self._brokers[address] = BrokerReply(name, address, None, str(error))
             return
         version = summary.version if facts is None else facts.version
-        self._brokers[address] = BrokerResponse(
+        self._brokers[address] = BrokerReply(
             name, address, None, "", version, summary.refusal, facts
         )
         for nameserver in () if facts is None else facts.nameservers:

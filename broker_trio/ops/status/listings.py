@@ -10,7 +10,7 @@ from collections.abc import Iterable
 import msgspec
 
 from broker_trio.client.admin.pairs.view import PairView
-from broker_trio.ops.status.observation import BrokerResponse, NameserverResponse, Observation
+from broker_trio.ops.status.observation import BrokerReply, NameserverReply, Observation
 
 
 class _NameserverListing(msgspec.Struct):
@@ -43,7 +43,7 @@ def read_listings(nameservers: str, brokers: str, pairs: Iterable[PairView]) -> 
     rows = _decode(brokers).brokers
     return Observation(
         nameservers=tuple(
-            NameserverResponse(row.nameserver, row.error, lacks=row.missing)
+            NameserverReply(row.nameserver, row.error, lacks=row.missing)
             for row in _decode(nameservers).nameservers
         ),
         brokers=tuple(map(_read_broker, rows)),
@@ -56,7 +56,7 @@ def _decode(text: str) -> _Listings:
     return msgspec.json.decode(text or "{}", type=_Listings)
 
 
-def _read_broker(row: _BrokerListing) -> BrokerResponse:
+def _read_broker(row: _BrokerListing) -> BrokerReply:
     # The listing writes our version as `0.13.0 (as V5_3_4)`.
     version = None if row.error else row.version.partition(" ")[0]
-    return BrokerResponse(row.broker, row.address, row.id, row.error, version, row.refuses)
+    return BrokerReply(row.broker, row.address, row.id, row.error, version, row.refuses)

@@ -13,7 +13,7 @@ from broker_trio.ops.status.answer import FiringAlert, GroupStatus
 from broker_trio.wire.bodies.facts import HostFacts
 
 
-class NameserverResponse(NamedTuple):
+class NameserverReply(NamedTuple):
     """`lacks` names the brokers that are registered at other nameservers, but not at this one."""
 
     address: str
@@ -22,7 +22,7 @@ class NameserverResponse(NamedTuple):
     lacks: tuple[str, ...] = ()
 
 
-class BrokerResponse(NamedTuple):
+class BrokerReply(NamedTuple):
     """A registered or expected broker. `broker_id` is None if no nameserver lists it."""
 
     broker_name: str
@@ -43,8 +43,8 @@ class Observation(NamedTuple):
     `unobserved` says by subject, such as "groups", why something that was asked for is missing.
     """
 
-    nameservers: tuple[NameserverResponse, ...]
-    brokers: tuple[BrokerResponse, ...] = ()
+    nameservers: tuple[NameserverReply, ...]
+    brokers: tuple[BrokerReply, ...] = ()
     pairs: tuple[PairView, ...] = ()
     absent: Mapping[str, Mapping[str, int]] = MappingProxyType({})
     drained: frozenset[str] = frozenset()

@@ -18,7 +18,7 @@ from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.doctor.cluster_facts import listed_proxies
 from broker_trio.ops.doctor.pairs import is_pair
 from broker_trio.ops.status.answer import ExpectedServer, ServerKind, ServerRole, ServerStatus
-from broker_trio.ops.status.observation import BrokerResponse, NameserverResponse, Observation
+from broker_trio.ops.status.observation import BrokerReply, NameserverReply, Observation
 from broker_trio.ops.text import span_text
 from broker_trio.wire.bodies.facts import HostFacts
 
@@ -92,10 +92,10 @@ def _list_nameservers(
     for view in seen.pairs:
         for address in (one for replica in view.replicas.values() for one in replica.nameservers):
             if address in view.silent:
-                responses.setdefault(address, NameserverResponse(address, view.silent[address]))
+                responses.setdefault(address, NameserverReply(address, view.silent[address]))
     names = {one.address: one.name for one in expected if one.kind == "nameserver"}
     for address in names:
-        responses.setdefault(address, NameserverResponse(address, "it could not be asked"))
+        responses.setdefault(address, NameserverReply(address, "it could not be asked"))
     for address, response in responses.items():
         name = names.get(address) or "nameserver"
         if response.error:
@@ -116,7 +116,7 @@ def _list_nameservers(
         )
 
 
-def _judge_nameserver(seen: Observation, response: NameserverResponse) -> str:
+def _judge_nameserver(seen: Observation, response: NameserverReply) -> str:
     statuses = [view.nameservers.get(response.address) for view in seen.pairs if view.replicas]
     if any(status is not None and status.forgot for status in statuses):
         return "has lost its epoch records"
@@ -188,7 +188,7 @@ def _find_replicas(
 def _describe_broker(
     name: str,
     address: str,
-    response: BrokerResponse | None,
+    response: BrokerReply | None,
     status: MemberStatus | None,
     view: PairView,
 ) -> ServerStatus:

@@ -17,7 +17,7 @@ from broker_trio.model.pair import (
     PairState,
     ReplicationLag,
 )
-from broker_trio.ops.status.observation import BrokerResponse, NameserverResponse, Observation
+from broker_trio.ops.status.observation import BrokerReply, NameserverReply, Observation
 
 EPOCH = Epoch(1, "A")
 MASTER = "127.0.0.1:10911"
@@ -76,9 +76,9 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable:
             statuses = {at: one for at, one in found.items() if isinstance(one, MemberStatus)}
             silent = {at: one for at, one in found.items() if isinstance(one, str)}
             return Observation(
-                nameservers=(NameserverResponse("127.0.0.1:9876"),),
+                nameservers=(NameserverReply("127.0.0.1:9876"),),
                 brokers=tuple(
-                    BrokerResponse("broker-a", address, broker_id, silent.get(address, ""))
+                    BrokerReply("broker-a", address, broker_id, silent.get(address, ""))
                     for address, broker_id in ((MASTER, 0), (SLAVE, 2))
                 ),
                 pairs=(PairView("broker-a", statuses, {}, silent, 0),),
