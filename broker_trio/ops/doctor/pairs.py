@@ -62,7 +62,7 @@ def pairs(seen: ClusterSeen) -> Iterator[Finding]:
             "the nameservers keep its epoch record but show none of its brokers: it was removed "
             "or is down"
         )
-        yield Finding("info", CHECK, name, text, advice_of(name))
+        yield Finding("info", CHECK, name, text, advice_of(name), is_gap=True)
 
 
 def is_pair(view: PairView, registered: list[str]) -> bool:
