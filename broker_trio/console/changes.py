@@ -74,6 +74,11 @@ class PlannedChanges:
             return change if trio.current_time() - change.planned_at < PLAN_S_MAX else None
         return change
 
+    def find_running(self, back: str) -> PlannedChange | None:
+        """Return any session's running change that belongs to the page with this URL."""
+        running = (one for one in self._kept.values() if one.state == "running")
+        return next((one for one in running if one.back == back), None)
+
     def start(self, change: PlannedChange, user: str, peer: str) -> None:
         """Apply the plan, unless that has begun already. Raises `Failure`."""
         if change.state != "planned":

@@ -17,6 +17,7 @@ from broker_trio.client.admin.partial import report_limit, report_problems
 from broker_trio.client.admin.problems import listed
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.balance import draw_balance
+from broker_trio.console.render import link
 from broker_trio.console.scan import MessageRow, TopicScan, row_of
 from broker_trio.console.visit import BadRequest, Visit
 from broker_trio.model.message import MessageExt
@@ -197,6 +198,7 @@ async def dead_letters(visit: Visit) -> Response:
     report_problems({**dead.problems, **scan.problems})
     return visit.render(
         "dead_letters",
+        running=visit.console.changes.find_running(link("dead-letters", name)),
         dead=dead,
         topic=dlq_topic(name),
         causes=visit.paged(causes.most_common() if causes else [], CAUSES_A_PAGE),

@@ -71,6 +71,7 @@ async def test_send_back_shows_progress_and_can_be_stopped(web, cluster):
     await dead_letters(cluster, "x" * 200)
     plan = await web.plan("send-back", group="billing", rate="1")
     assert "<progress" in (await web.confirm(plan, wait=False)).html
+    assert "of 200 are sent back. Watch or stop it" in (await web.get("/dead-letters/billing")).text
     assert "Stopped" in (await web.confirm(plan, "stop")).text
     assert (await cluster.admin.dead_letters.of("billing")).waiting > 100
 
