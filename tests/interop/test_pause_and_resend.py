@@ -16,9 +16,9 @@ def stack():
         yield opened
 
 
-def run_json(site, *words):
+def run_json(site, *words, code=0):
     done = site.command(*words, "--json")
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == code, done.stderr
     return json.loads(done.stdout)
 
 
@@ -59,7 +59,7 @@ def test_pause_and_resend_reach_java_and_grpc_consumers_over_a_failover(tmp_path
     leave_time_for("a delivery by the new master", 5)
     assert read_bodies() == [{"before"}] * 4
     for group in groups.values():
-        assert run_json(site, "group", "why", group)["causes"][0]["kind"] == "paused"
+        assert run_json(site, "group", "why", group, code=1)["causes"][0]["kind"] == "paused"
         run_json(site, "group", "resume", group)
     wait_for(lambda: read_bodies() == [{"before", "during"}] * 4, read_bodies, 120)
 

@@ -53,7 +53,7 @@ async def consume(mq, name, count):
 
 
 async def causes_of(rocketmq, *words):
-    found = await run_json(rocketmq, "group", "why", "bots", *words)
+    found = await run_json(rocketmq, "group", "why", "bots", *words, code=None)
     assert found["unchecked"] == []
     return {(cause["kind"], cause["level"]): cause["evidence"] for cause in found["causes"]}
 
@@ -312,7 +312,7 @@ async def test_why_names_messages_that_were_sent_without_a_lite_topic(rocketmq, 
         return ("no_lite_topic", "warn") in await causes_of(rocketmq)
 
     await until(warns, pause_s=0.1)  # the balance is an estimate until the index has caught up
-    why = await command_at(rocketmq, "group", "why", "bots")
+    why = await command_at(rocketmq, "group", "why", "bots", code=1)
     assert "1 message without a lite topic" in why.stdout
 
 

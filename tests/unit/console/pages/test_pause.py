@@ -149,7 +149,7 @@ async def test_console_and_commands_pause_every_broker_and_say_so(web, cluster, 
     page = await web.get("/groups/billing")
     assert "the group is paused" in page.text
     assert "/actions/resume-group?group=billing" in page.html
-    why = json.loads((await group("why", "billing", "--json")).stdout)
+    why = json.loads((await group("why", "billing", "--json", code=1)).stdout)
     assert [(one["kind"], one["level"]) for one in why["causes"]] == [("paused", "warn")]
     assert json.loads((await typed(page, "--json")).stdout) == {
         "group": "billing", "members": 0, "lag": 1, "paused": False,
