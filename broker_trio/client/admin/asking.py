@@ -64,12 +64,6 @@ class Asked(NamedTuple, Generic[K, T]):
         report_problems({str(key): problem for key, problem in self.problems.items()})
         return self.answers
 
-    def some(self) -> dict[K, T]:
-        """The responses that came. Raises the first problem if none came."""
-        if not self.answers:
-            return self.all()
-        return self.answers
-
     def done(self, first_step: str = "") -> dict[K, T]:
         """Return all responses to a change.
 

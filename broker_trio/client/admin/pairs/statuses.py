@@ -116,10 +116,12 @@ async def ask_pair(
             return status if isinstance(status, MemberStatus) else str(status)
 
         asked = await ask_each({address: address for address in addresses}, one)
-        # Here the only problem is `NotAllowed`. `some` raises it if all these servers refuse this
+        # Here the only problem is `NotAllowed`. It is raised if all these servers refuse this
         # client and no replica has given a status yet. Otherwise a server that refuses counts as
         # silent.
-        reported = asked.answers if found else asked.some()
+        if not found:
+            asked.require_any()
+        reported = asked.answers
         silent.update({address: str(why) for address, why in asked.problems.items()})
         silent.update({a: why for a, why in reported.items() if isinstance(why, str)})
         return {a: status for a, status in reported.items() if isinstance(status, MemberStatus)}

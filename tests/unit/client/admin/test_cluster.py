@@ -6,6 +6,7 @@ import pytest
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.hosts import clock_of
+from broker_trio.client.admin.partial import PartialAnswer, allow_partial
 from broker_trio.client.admin.problems import NoSuchBroker, listed
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode
@@ -126,12 +127,16 @@ async def test_silent_server_does_not_hide_the_others() -> None:
         return len(address)
 
     asked = await ask_each({"a": "down", "b": "upup"}, request)
-    assert asked.answers == asked.some() == {"b": 4}
+    with pytest.raises(PartialAnswer):
+        asked.partial()
+    with allow_partial() as omissions:
+        assert asked.partial() == {"b": 4}
+    assert list(omissions.brokers) == ["a"]
     assert list(asked.problems) == ["a"]
     with pytest.raises(Unreachable):
         asked.all()
     with pytest.raises(Unreachable):
-        (await ask_each({"a": "down"}, request)).some()
+        (await ask_each({"a": "down"}, request)).partial()
 
 
 def test_long_lists_of_names_are_cut() -> None:
