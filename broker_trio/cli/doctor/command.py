@@ -8,21 +8,25 @@
 Exit code 0 without failures (warnings do not count), 1 with some, 4 where no nameserver responded.
 """
 
+from contextlib import suppress
 from pathlib import Path
 
 import click
 
 from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.omissions import with_omissions
 from broker_trio.cli.common.output import console, print_json
 from broker_trio.cli.doctor import host, local_servers, outdated
 from broker_trio.cli.doctor.report import report
 from broker_trio.cli.servers.command import load_config
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.errors import ClientError
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.config import check as check_nameserver
 from broker_trio.ops.connection.advice import next_command, no_nameserver
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.doctor.checkup import check_cluster, findings_to_json
+from broker_trio.ops.doctor.checkup import Checkup, check_cluster, findings_to_json
 from broker_trio.ops.doctor.findings import Finding, FindingCounts, lines_of
 from broker_trio.ops.errors import Failure
 
@@ -68,13 +72,13 @@ def doctor(
     reached = True  # False if no nameserver responds
     located = {}
     if not (configured or host_only):
-        checkup = run(target, lambda cluster: check_cluster(cluster, target))
+        checkup = run(target, lambda cluster: _check_cluster(cluster, target))
         findings = [*checkup.findings, *local]
         reached = checkup.reached
         located = checkup.located
     verdict = FindingCounts.of(findings)
     if as_json:
-        print_json(findings_to_json(findings))
+        print_json(with_omissions(findings_to_json(findings)))
     else:
         # The verdict counts the lines of the whole report, each of which may merge findings.
         verdict = FindingCounts.of(lines_of(findings, show_all=show_all, located=located))
@@ -88,6 +92,14 @@ def doctor(
         raise Failure(verdict.text, next_command("broker-trio doctor --all", target))
     if not as_json:
         click.echo(verdict.text if show_all else f"{verdict.text}; --all lists every check")
+
+
+async def _check_cluster(cluster: Cluster, target: ClusterTarget) -> Checkup:
+    checkup = await check_cluster(cluster, target)
+    if checkup.reached:
+        with suppress(ClientError):  # The checks have a finding for a nameserver that fails.
+            await cluster.admin.brokers.report_absent()
+    return checkup
 
 
 def _is_wrong(finding: Finding, *, is_local: bool) -> bool:

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import trio
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.doctor.cluster_facts import ClusterSeen, gather_facts
@@ -62,7 +63,8 @@ async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool
             nursery.start_soon(check_groups)
             nursery.start_soon(check_transactions)
         seen = await gather_facts(cluster, target.connecting_plain)
-    retained = await retention_findings(cluster, seen.brokers)
+    with allow_partial():  # It has a finding for the brokers that it has missed.
+        retained = await retention_findings(cluster, seen.brokers)
     overdue = await overdue_findings(cluster, seen.brokers) if groups else []
     judged = (*judge(seen), *retained, *overdue, *secured, *undecided)
     findings = [to_cluster(finding, target) for finding in judged]

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.errors import ClientError
 from broker_trio.model.plurals import counted
 from broker_trio.ops.diagnosis.causes import command
@@ -24,7 +25,7 @@ GROUPS_MAX: Final = 10  # Producers choose their group's name freely.
 
 async def transaction_findings(cluster: Cluster) -> list[Finding]:
     """Judge the lists of the masters that have one. Other checks report a silent server."""
-    with suppress(ClientError):
+    with suppress(ClientError), allow_partial():
         asked = await cluster.admin.transactions.undecided()
         return list(judge_transactions(asked.answers.values()))
     return []
