@@ -125,7 +125,8 @@
 
     - name: Fail if the nameservers cannot say which brokers run
       ansible.builtin.assert:
-        that: restore_others.rc | default(1) == 0
+        # The list is printed with exit code 1 if it lacks a broker, such as the one to restore.
+        that: restore_others.rc | default(1) == 0 or restore_others.stdout | default('') | length > 0
         fail_msg: >-
           another {{ pair }} may be running, so nothing was restored:
           {{ restore_others.stderr | default('', true) or restore_others.msg | default('') }}

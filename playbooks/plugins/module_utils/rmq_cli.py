@@ -26,6 +26,7 @@ MEANINGS = {
 READING_SUBCOMMANDS = {
     "describe", "holdings", "info", "list", "lite", "nameservers", "pending", "route", "status",
 }  # fmt: skip
+LISTING_COMMANDS = {"account", "client", "cluster", "group", "topic"}  # They give no verdict.
 READING_OPTIONS = {"--dry-run", "--compare", "--last"}
 UNNAMED_OPTIONS = {"--replica", "--timeout", "--yes"}  # These end what a failure shows of a change.
 OPTIONS = {
@@ -91,6 +92,8 @@ class Cli:
         code, out, err = self.module.run_command(command, **given)
         pass_warnings(self.module, err)
         result = CommandResult(code, parsed(out), err.strip() or out.strip()[-500:])
+        if is_only_incomplete(words, result):
+            result.code = 0
         if is_change(words, result):
             self.note_change(words, result, options.get("nameservers"))
         return result
@@ -146,7 +149,19 @@ class Cli:
             meaning = result.meaning.removesuffix(NOTHING_DONE if self.changes else "")
             text = "broker-trio %s: %s: %s" % (shlex.join(words), meaning, result.text)
             self.fail(text, rc=result.code, answer=result.data)
+        if is_only_incomplete(words, result):
+            self.module.warn("broker-trio %s: %s" % (shlex.join(words), result.problem))
         return result.data
+
+
+def is_only_incomplete(words, result):
+    """Whether a command has done its work, and only says that its answer lacks a server.
+
+    Playbooks run while servers are down. Their modules judge the rows and `problems` of an answer
+    themselves, as they must with 0.13.0, whose commands exit with 0 then.
+    """
+    is_marked = isinstance(result.data, dict) and "incomplete" in result.data
+    return is_marked and result.code in (0, 1) and words[0] in LISTING_COMMANDS
 
 
 def is_change(words, result):
