@@ -13,9 +13,8 @@ from contextlib import contextmanager
 from typing import Final, Literal, NamedTuple, TypeVar, cast
 
 import click
-from rich.console import Console, Group, RenderableType
+from rich.console import Console, RenderableType
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
-from rich.text import Text
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, deleting_command
@@ -30,10 +29,9 @@ from broker_trio.cli.common.output import (
 )
 from broker_trio.cli.common.times import Rate
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
-from broker_trio.cli.topic.command import problem_lines
-from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import By, DeadGroup, cause_of, origin_topic
+from broker_trio.client.admin.partial import allow_partial, report, report_limit
 from broker_trio.client.admin.problems import NoSuchBroker
 from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
 from broker_trio.model.plurals import counted
@@ -118,21 +116,19 @@ async def fetch_dead_groups(cluster: Cluster) -> DeadGroups:
     The nameservers may lack the topics of a broker without a master, so whole groups may be
     missing from the list.
     """
-    groups = await cluster.admin.dead_letters.groups()
-    replicas = await cluster.admin.brokers.replicas()
-    headless = find_headless(replicas)
-    if not groups and all(one.broker_name in headless for one in replicas):
-        raise NoSuchBroker("no master is registered", headless)  # An empty list proves nothing.
-    problems = dict.fromkeys(headless, "it has no master now, so its dead letters are not listed")
-    return DeadGroups(groups, problems)
+    with allow_partial() as omissions:
+        groups = await cluster.admin.dead_letters.groups()
+    report(*omissions)
+    if omissions and not groups:
+        masters, missing = await cluster.admin.brokers.expected(needs_master=True)
+        if not masters:  # An empty list proves nothing.
+            raise NoSuchBroker("no master is registered", missing)
+    return DeadGroups(groups, omissions.brokers)
 
 
 def groups_table(found: DeadGroups, moved: Moved) -> RenderableType:
-    """Groups for people, then the brokers that could not count theirs."""
+    """Groups for people."""
     groups = found.groups
-    if not groups:
-        where = " at the brokers that have a master" if found.problems else ""
-        return Group(Text(f"no dead letters{where}"), *problem_lines(found.problems))
     now = now_ms()
     rows: list[tuple[object, ...]] = [
         (
@@ -149,14 +145,7 @@ def groups_table(found: DeadGroups, moved: Moved) -> RenderableType:
     if not moved.moving:
         rows = [(*row[:4], row[5]) for row in rows]
         columns = (*columns[:4], columns[5])
-    # A broker without a master is named once, not again for each group.
-    group_problems = {
-        f"{broker}, for {each.group}": why
-        for each in groups
-        for broker, why in each.problems.items()
-        if broker not in found.problems
-    }
-    return Group(make_table("", columns, rows), *problem_lines(found.problems | group_problems))
+    return make_table("", columns, rows, empty="no dead letters")
 
 
 @dlq.command()
@@ -184,6 +173,11 @@ def peek(
     async def work(cluster: Cluster) -> tuple[list[MessageExt], int]:
         dead_letters = cluster.admin.dead_letters
         found = await dead_letters.peek(group, count, first=first, everything=everything)
+        dead = await dead_letters.of(group)
+        if (total := dead.total if everything else dead.waiting) > len(found):
+            # Whoever peeks has asked for a sample.
+            reason = f"{len(found)} of {total} are shown; `dlq export` prints all"
+            report_limit("dead letters", reason, is_chosen=True)
         return found, await dead_letters.attempts_max(group)
 
     messages, attempts = run(target, work)

@@ -25,7 +25,6 @@ from broker_trio.cli.common.times import When
 from broker_trio.cli.consume.lite_topics import open_lite_topic, report_damaged
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.messages import COUNT_DEFAULT, LATEST_MS
-from broker_trio.client.admin.partial import report_right
 from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.options import Options
 from broker_trio.model.message import MessageExt
@@ -233,8 +232,6 @@ def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json:
     message is derived from its offsets, retries and dead letters.
     """
     way = run(target, lambda cluster: way_of(cluster, target, message_id, topic))
-    if way["groups_refused"]:
-        report_right("groups", f"this account lacks Get on {way['groups_refused']} of them")
     print_result(way, partial(print_way, way), as_json=as_json)
 
 

@@ -4,6 +4,7 @@ A reset first prints its effect, queue by queue: how many messages would be cons
 many would be skipped. It is done after a yes only, exactly as printed.
 """
 
+from contextlib import nullcontext
 from functools import partial
 from typing import Any
 
@@ -25,9 +26,10 @@ from broker_trio.cli.common.output import (
 from broker_trio.cli.common.times import When
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.group.command import lag_numbers, queues_table
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.offsets import AtTime, Lag, Place
-from broker_trio.client.admin.partial import report_problems
+from broker_trio.client.admin.partial import allow_partial, report_problems
 from broker_trio.ops.actions.offset_undo import plan_undo
 from broker_trio.ops.actions.offsets import (
     ResetPlan,
@@ -136,11 +138,13 @@ def undo(*, group: str, accept_incomplete: bool, confirmation: Confirmation) -> 
     The group returns to the offsets that the brokers recorded before the reset. Like `reset`, it
     shows the plan and asks for confirmation.
     """
-    plan = run(
-        confirmation.target,
-        lambda cluster: plan_undo(cluster, group, accept_incomplete=accept_incomplete),
-    )
-    _confirm_and_apply(plan, confirmation)
+    # The plan names the brokers without events, which the option accepts.
+    with allow_partial() if accept_incomplete else nullcontext():
+        plan = run(
+            confirmation.target,
+            lambda cluster: plan_undo(cluster, group, accept_incomplete=accept_incomplete),
+        )
+        _confirm_and_apply(plan, confirmation)
 
 
 def _confirm_and_apply(plan: ResetPlan, confirmation: Confirmation) -> None:
@@ -253,14 +257,21 @@ def find(*, topic: str, when: int, target: ClusterTarget, as_json: bool) -> None
 
     async def work(cluster: Cluster) -> list[dict[str, Any]]:
         offsets = cluster.admin.offsets
-        return [
-            {
-                "broker": queue.broker_name,
-                "queue": queue.queue_id,
-                "offset": await offsets.at_time(queue, address, when),
-            }
-            for queue, address in (await offsets.queues(topic)).items()
-        ]
+        queues = await offsets.queues(topic)
+
+        async def find_at(broker: str) -> list[dict[str, Any]]:
+            return [
+                {
+                    "broker": broker,
+                    "queue": queue.queue_id,
+                    "offset": await offsets.at_time(queue, address, when),
+                }
+                for queue, address in queues.items()
+                if queue.broker_name == broker
+            ]
+
+        asked = await ask_each({queue.broker_name: queue.broker_name for queue in queues}, find_at)
+        return [row for rows in asked.partial().values() for row in rows]
 
     rows = run(target, work)
     title = f"{topic} at {when_text(when)}"

@@ -183,14 +183,6 @@ def state_table(name: str, found: TopicDescription, moved: Moved) -> RenderableT
     return Group(make_table(title, columns, rows), *map(Text, notes))
 
 
-def problem_lines(problems: Mapping[str, str]) -> list[RenderableType]:
-    """One line for each broker that did not respond."""
-    return [
-        Text(f"no response from {name}: {problem}", style="red")
-        for name, problem in problems.items()
-    ]
-
-
 @topic.command()
 @click.argument("name", type=TopicName())
 @cluster_command

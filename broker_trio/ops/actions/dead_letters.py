@@ -14,6 +14,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import DeadGroup, cause_of, classify_cause, origin_topic
 from broker_trio.client.admin.dead_queue import read_dead_queue
 from broker_trio.client.admin.letter_locks import LettersLocked, lock_letters
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.causes import mask_cause
 from broker_trio.model.message import MessageExt
 from broker_trio.model.plurals import counted
@@ -179,16 +180,13 @@ async def export_letters(
     write: Callable[[dict[str, Any]], None],
     everything: bool = False,
 ) -> None:
-    """Give `write` each wanted letter as JSON. Raises `Failure` if a broker's are missing."""
+    """Give `write` each wanted letter as JSON. Reports the brokers that are missed."""
     dead = await cluster.admin.dead_letters.of(group)
     attempts = await cluster.admin.dead_letters.attempts_max(group)
     await visit_letters(
         cluster, dead, wanted, lambda letter: write(letter_to_json(letter, attempts)), everything
     )
-    if dead.problems:
-        why = "; ".join(f"{name} ({why})" for name, why in dead.problems.items())
-        advice = "export again when every broker has a master that responds"
-        raise Failure(f"the export lacks the dead letters of {why}", advice)
+    report_problems(dead.problems)
 
 
 def letter_to_json(letter: MessageExt, attempts: int) -> dict[str, Any]:

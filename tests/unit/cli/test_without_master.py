@@ -11,7 +11,7 @@ from tests.unit.cli.filled_topics import dead
 from tests.unit.cli.live import live
 from tests.unit.namesrv.fakes import register_body, register_ext
 
-NAMED = "broker-b: it has no master now, so its dead letters are not listed"
+NAMED = "incomplete: broker-b: "
 
 
 @contextmanager
@@ -34,15 +34,15 @@ def cluster():
 
 
 def test_no_dead_letters_is_said_only_of_the_brokers_that_have_a_master(cluster):
-    printed = cluster.run("dlq", "list").stdout
-    assert "no dead letters at the brokers that have a master" in printed
+    printed = cluster.run("dlq", "list", code=1).output
+    assert "no dead letters, as far as could be read" in printed
     assert NAMED in printed
-    assert list(cluster.json("dlq", "list")["problems"]) == ["broker-b"]
+    assert list(cluster.json("dlq", "list", code=1)["problems"]) == ["broker-b"]
 
 
 def test_list_of_dead_letters_names_the_broker_that_may_have_more(cluster):
     dead(cluster, "late")
-    printed = cluster.run("dlq", "list").stdout
+    printed = cluster.run("dlq", "list", code=1).output
     assert "late" in printed
     assert printed.count(NAMED) == 1
 
@@ -51,11 +51,11 @@ def test_broker_with_dead_letters_of_a_listed_group_is_named_once():
     with live() as cluster:
         dead(cluster, "late")
         with slave_left_alone(cluster, "%DLQ%late"):
-            (group,) = cluster.json("dlq", "list")["groups"]
-            printed = cluster.run("dlq", "list").stdout
+            (group,) = cluster.json("dlq", "list", code=1)["groups"]
+            printed = cluster.run("dlq", "list", code=1).output
     assert list(group["problems"]) == ["broker-b"]
     assert NAMED in printed
-    assert printed.count("no response from broker-b") == 1
+    assert printed.count("incomplete: broker-b") == 1
 
 
 def test_no_broker_is_named_while_each_has_a_master():
@@ -73,7 +73,7 @@ def test_unknown_topic_is_put_down_to_the_broker_without_a_master(cluster):
 @pytest.mark.parametrize("command", ["count", "peek"])
 def test_group_without_dead_letters_is_not_said_to_have_none_anywhere(cluster, command):
     cluster.run("group", "create", "late")
-    assert "warning: not counted: broker-b" in cluster.run("dlq", command, "late").stderr
+    assert NAMED in cluster.run("dlq", command, "late", code=1).stderr
 
 
 def test_pending_work_of_a_broker_without_a_master_is_not_taken_for_none(cluster):
