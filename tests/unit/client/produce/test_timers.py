@@ -95,7 +95,7 @@ async def test_timers_are_listed_in_pages(rocketmq_simulated, monkeypatch):
         assert [one.keys for one in found.timers] == ["k4", "k1", "k2", "k3", "k0"]
         (found,) = (await mq.admin.timers.pending(key="k0")).all().values()
         assert ([one.topic for one in found.timers], found.pending) == (
-            ["t", "u"],
+            ["u", "t"],
             {"t": 5, "u": 1},
         )
 
