@@ -47,7 +47,9 @@ def judge_in_queue(
     """
     offset = message.queue_offset
     if offset < (progress.start_offset or 0):
-        return RecordOutcome("before the group's start")
+        # That offset includes the skips right after the start, such as of a blocking first message.
+        passed = judge_passed(message, progress.undelivered)
+        return passed if passed.verdict == "skipped" else RecordOutcome("before the group's start")
     if reservations is not None and (reserved := judge_reserved(offset, reservations)):
         return reserved
     missed = progress.catching_up
