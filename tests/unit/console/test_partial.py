@@ -76,3 +76,13 @@ async def test_lists_say_where_they_are_cut(web, cluster, mq, monkeypatch):
     monkeypatch.setattr(groups, "COUNTED_MAX", 2)
     for path, cut in cuts.items():
         assert f"This page is incomplete {cut}" in (await web.get(path)).text
+
+
+async def test_search_by_key_that_is_cut_says_so_also_with_a_text(web, cluster):
+    await cluster.topic("orders")
+    for number in range(70):
+        await cluster.send("orders", b"later" if number else b"first", key="o-17")
+    for query in ("key=o-17", "key=o-17&text=first"):
+        text = (await web.get(f"/topics/orders/messages?{query}")).text
+        assert "This page is incomplete messages : there are more" in text
+    assert "No message in the part that could be read" in text
