@@ -21,11 +21,13 @@ from broker_trio import connect
 from broker_trio.client import blocking
 from broker_trio.ops.drill.page import page as report_page
 from broker_trio.ops.drill.report import document
+from broker_trio.ops.drill.series import series_of
 from broker_trio.ops.drill.verdict import outcome_of
 from broker_trio.testing import open_embedded
 from tests.unit.cli.up.real_up import running
 from tests.unit.client.admin.cluster import Running
-from tests.unit.ops.drill.drills import Made
+from tests.unit.ops.drill.drills import FAULT_S, Made
+from tests.unit.ops.ledger.ledgers import wall
 from tests.waiting import until, wait_for
 
 from .pages.transactions import give_up
@@ -140,7 +142,8 @@ def shop_in(directory):
     run, made = directory / "broker-trio" / "drills" / "kill_master", Made().directory()
     run.mkdir(parents=True)
     (run / "report.json").write_text(json.dumps(document(made.run, outcome_of(made))))
-    (run / "report.html").write_text(report_page(made.run, outcome_of(made), None, []))
+    series = series_of(made.run, made.samples, made.evidence, wall(FAULT_S))
+    (run / "report.html").write_text(report_page(made.run, outcome_of(made), series, []))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_DATA_HOME", str(directory))
         options = ("--secure", "--pairs", "2", "--nameservers", "2", "--restart-after", "86400")
@@ -346,6 +349,13 @@ def test_commit_and_roll_back_are_on_a_phones_screen(page):
     page.set_viewport_size(PHONE)
     for name in ("Commit", "Roll back"):
         assert is_on_screen(page.get_by_role("link", name=name)), name
+
+
+def test_plot_of_a_drill_is_legible_on_a_phone(page):
+    page.set_viewport_size(PHONE)
+    page.goto("/drills/kill_master")
+    assert page.locator("svg text").first.bounding_box()["height"] >= 9
+    assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
 
 
 def test_search_goes_on_by_itself_and_more_is_loaded_in_place(browser, page):
