@@ -303,7 +303,7 @@ def test_three_replicas_keep_two_copies_after_the_master_is_killed(tmp_path: Pat
 
         def has_stepped_in() -> bool:
             status = invoke("pair", "status", "broker-a", *option, code=None).stdout
-            return "no learner could step in: none responds" in status
+            return "no spare replica is ready for the next failure" in status
 
         wait_for(has_stepped_in, "a slave in sync without a learner", DEADLINE_S, pause_s=0.5)
         assert "replicated" in up.run("produce", "hello", *option, stdin="two\n").stdout
