@@ -302,8 +302,8 @@ def test_three_replicas_keep_two_copies_after_the_master_is_killed(tmp_path: Pat
         os.kill(ready["brokers"][0]["pid"], signal.SIGKILL)
 
         def has_stepped_in() -> bool:
-            status = invoke("pair", "status", "broker-a", *option, code=None).stdout
-            return "no spare replica is ready for the next failure" in status
+            (pair,) = json.loads(invoke("status", "--json", *option).stdout)["pairs"]
+            return bool(pair["copies"] == 2 and pair["missing"] == ["broker-a/1"])
 
         wait_for(has_stepped_in, "a slave in sync without a learner", DEADLINE_S, pause_s=0.5)
         assert "replicated" in up.run("produce", "hello", *option, stdin="two\n").stdout
