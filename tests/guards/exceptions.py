@@ -8,7 +8,8 @@ def _each(reason: str, subjects: str) -> dict[str, str]:
 LOSES_NOTHING = {
     **_each(
         "it only reads",
-        """doctor, events, runbook, whoami, completion, message get, message peek, message query,
+        """status, doctor, events, runbook, whoami, completion, message get, message peek,
+        message query,
         message track, timer list, timer status, topic describe, topic groups, topic list,
         topic lite, topic route, topic stats, group describe, group lag, group list, group why,
         offset find, offset show, transaction list, dlq count, dlq export, dlq list, dlq peek,

@@ -208,6 +208,16 @@ def test_the_cluster_is_shown_set_and_drained(cluster: Cluster, commands: Comman
     commands.run("cluster", "undrain", cluster.broker_name)
 
 
+def test_status_shows_apache_servers_too(cluster: Cluster, commands: Commands) -> None:
+    tree = commands.json("status", "--no-groups", "--down-after", "20")
+    assert [(one["address"], one["is_up"]) for one in tree["servers"]] == [
+        (cluster.nameserver, True),
+        (cluster.broker, True),
+    ]
+    assert tree["pairs"][0]["takes_sends"]
+    assert tree["backups"][0]["is_known"] == (cluster.name == "ours")
+
+
 def test_doctor_checks_apache_brokers_too(cluster: Cluster, commands: Commands) -> None:
     tree = commands.json("doctor")
     assert tree["verdict"]["fail"] == 0, tree

@@ -121,7 +121,11 @@ def report_shipped(host: ShipperHost, config: BrokerConfig, status: ShippingStat
 
     The command `cluster free`, which deletes old messages for space, keeps the log after it.
     """
-    progress = BackupProgress(kind="bucket", end=status.newest.end if status.newest else 0)
+    progress = BackupProgress(kind="bucket", end=0)
+    if status.newest is not None:
+        progress = BackupProgress(
+            kind="bucket", end=status.newest.end, taken_ms=status.newest.time_ms
+        )
     try:
         host.ask(partial(report_progress, address=find_address(config), progress=progress))
     except Failure as failure:

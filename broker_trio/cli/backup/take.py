@@ -29,6 +29,7 @@ from broker_trio.ops.backup.manifest import decode_document
 from broker_trio.ops.backup.metrics import write_schedule_metrics
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import now_ms
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.wire.retention import BackupProgress
 
@@ -118,7 +119,7 @@ def explain_skip(target: ClusterTarget, config: BrokerConfig, name: str) -> str:
 
 def report_scheduled(target: ClusterTarget, config: BrokerConfig, end: int) -> None:
     """Report the backup's end offset to all replicas, since each may be master later."""
-    progress = BackupProgress(kind="directory", end=end)
+    progress = BackupProgress(kind="directory", end=end, taken_ms=now_ms())
     for address in filter(None, (find_address(config), *config.replication.peers)):
         try:
             run(target, partial(report_progress, address=address, progress=progress))
