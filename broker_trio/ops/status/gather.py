@@ -12,8 +12,9 @@ from typing import Final, TypeVar, final
 
 import trio
 
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.pairs.statuses import STATUS_S_MAX, ask_pair, records_of
+from broker_trio.client.admin.pairs.statuses import NO_PAIR, STATUS_S_MAX, ask_pair, records_of
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.statistics import Summary
@@ -272,7 +273,11 @@ class ServerSurvey:
             return  # `_ask_broker` gets the same refusal, and reports it.
         for status in view.replicas.values():  # One that is not registered has a version too.
             self._add_broker(nursery, name, status.address)
-        view = await cluster.admin.stores.add_reports(view)
+        singles = [address for address in addresses if view.silent.get(address) == NO_PAIR]
+        stores = {address: address for address in view.replicas or singles}
+        view = view._replace(
+            integrity=(await ask_each(stores, cluster.admin.stores.report)).answers
+        )
         if addresses == self._replicas[name]:  # Otherwise a later round asks more replicas.
             self._views[name] = view
 

@@ -38,6 +38,7 @@ class Observation(NamedTuple):
     """All responses at one moment.
 
     `pairs` has a view for each broker name that was asked, also for those that are no pair.
+    Such a view has the reports on the stores of its single brokers in `integrity`.
     `absent` has the broker names that nameservers remember but have no route to, each with the
     replica ids by address that they last knew. An id of 0 is unknown, or that of a single broker.
     `unobserved` says by subject, such as "groups", why something that was asked for is missing.

@@ -8,6 +8,7 @@ from shlex import quote
 
 from msgspec.structs import replace
 
+from broker_trio.client.admin.integrity.damage import describe_damage
 from broker_trio.client.admin.pairs.automatic import drops_its_slave
 from broker_trio.client.admin.pairs.cuts import describe_cut, list_cut_off
 from broker_trio.client.admin.pairs.verdict import Instruction, verdict
@@ -167,20 +168,35 @@ def _judge_unpaired(
     elif name in seen.drained:
         problem = "it is drained, so producers are sent elsewhere"
         command = f"broker-trio cluster undrain {quote(name)}"
+    takes_sends = not problem
+    if takes_sends and (damage := _describe_damaged_store(seen, name)):
+        problem = f"its store {damage}"
+        command = f"broker-trio verify {quote(name)} --last"
     is_single = len(replicas) == 1
     found = PairStatus(
         name=name,
         is_pair=False,
         master=masters[0].name if len(masters) == 1 else "",
-        takes_sends=not problem,
+        takes_sends=takes_sends,
         copies=1 if masters and is_single else None,
         copies_wanted=min(len(replicas), 2),
         failover="no" if is_single else "unknown",
         failover_obstacle="it has no slave" if is_single else "it is no pair of broker_trio",
         problem=problem,
+        verdict="verify" if takes_sends and problem else "",
         text=problem,
     )
     if not problem:
         return found, None
     text = f"{name}: {problem}"
     return found, Concern(level="act", kind="pair", subject=name, text=text, command=command)
+
+
+def _describe_damaged_store(seen: Observation, name: str) -> str:
+    reports = [
+        report
+        for view in seen.pairs
+        if view.broker_name == name
+        for report in view.integrity.values()
+    ]
+    return next(filter(None, map(describe_damage, reports)), "")

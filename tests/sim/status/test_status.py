@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from broker_trio.broker.admin.facts import FactsAdmin
+from broker_trio.client.admin.integrity.stores import Stores
 from broker_trio.model.codes import RequestCode
 from broker_trio.namesrv.facts import FactsRequest
 from broker_trio.namesrv.pairs.epoch_service import EpochService
@@ -169,6 +170,22 @@ async def test_dead_single_broker_counts_until_it_is_drained(cluster):
             "b1", writable=False, moves_keys=True, accept_loss=True
         )
     assert (await status_of(cluster)).is_healthy
+
+
+@simulated(7)
+async def test_single_broker_with_a_damaged_store_is_not_healthy(cluster, monkeypatch):
+    await wait_for_status(cluster, lambda one: one.is_healthy and one.pairs)
+    report = Stores.report
+
+    async def report_a_loss(self, address):
+        found = await report(self, address)
+        return msgspec.structs.replace(found, lost_ms=found.now_ms)
+
+    monkeypatch.setattr(Stores, "report", report_a_loss)
+    status = await status_of(cluster)
+    assert status.needs_person
+    assert status.pairs[0].takes_sends
+    assert status.next_command.startswith("broker-trio verify b0 --last")
 
 
 @simulated(8, brokers=2)
