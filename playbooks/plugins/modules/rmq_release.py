@@ -39,9 +39,9 @@ options:
 EXAMPLES = r"""
 - name: Install a release
   broker_trio.cluster.rmq_release:
-    release: 0.3.0-1a2b3c4d
+    release: 0.14.0-1a2b3c4d
     digest: 1a2b3c4d0000
-    bundle: /opt/broker-trio/bundles/broker-trio-0.3.0-py3.11.tar
+    bundle: /opt/broker-trio/bundles/broker-trio-0.14.0-py3.11.tar
 """
 
 RETURN = r"""

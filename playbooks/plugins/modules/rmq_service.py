@@ -61,7 +61,7 @@ EXAMPLES = r"""
     unit: broker-trio-nameserver.service
     stamp: /run/broker-trio/nameserver/started
     files: [/etc/broker-trio/nameserver.toml]
-    release: 0.3.0-1a2b3c4d
+    release: 0.14.0-1a2b3c4d
 """
 
 RETURN = r"""
