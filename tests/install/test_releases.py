@@ -4,10 +4,12 @@ import json
 import os
 import re
 import subprocess
+import tomllib
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+import tomli_w
 
 from broker_trio import __version__
 from broker_trio.client import blocking
@@ -249,9 +251,9 @@ def test_previous_release_finishes_the_work_of_three_replicas_and_of_their_backu
             server.stop()
             switch_to(PREVIOUS_VERSION, server)
         for replica in three.plan.brokers:
-            settings, _, more = replica.config.read_text().partition("[replication]")
-            more = re.sub(r"(?m)^others = .*\n", "", more)
-            replica.config.write_text(f"{settings}[replication]{more}")
+            settings = tomllib.loads(replica.config.read_text())
+            del settings["replication"]["others"]
+            replica.config.write_text(tomli_w.dumps(settings))
         for server in (three.nameserver, first, second):
             server.start()
         wait_for(lambda: is_pair_of_first_two(cluster), "the old pair")
