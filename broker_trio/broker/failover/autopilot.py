@@ -526,10 +526,8 @@ class Autopilot:
             return
         epoch, kind, cause = self.proposed
         self.proposed = None
-        if (
-            epoch != self._machine.state.established.epoch
-        ):  # Another record came into force instead.
-            return
+        if epoch != self._machine.state.established.epoch:
+            return  # Another record came into force instead.
         now = self._clock.monotonic()
         cause = cause or rules.name_master_fault(self.describe_situation(now))
         if kind == "takeover":
