@@ -21,6 +21,7 @@ import msgspec
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.access.refusals import is_sign_in_refused, refusal_of
 from broker_trio.client.errors import FORKED, ClientClosed, NoAnswer
+from broker_trio.client.routes.sent_changes import SentChanges
 from broker_trio.model.addresses import NAMESERVER_PORT
 from broker_trio.model.codes import CHANGE_WARNINGS, RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
@@ -80,8 +81,10 @@ class Calls:
         *,
         timeout_s: float = TIMEOUT_S,
         credentials: Credentials | None = None,
+        changes: SentChanges | None = None,
     ) -> None:
         self._client = client
+        self._caller = changes or client
         self.credentials = credentials
         self.timeout_s = timeout_s
         self._process = process_id()
@@ -119,17 +122,17 @@ class Calls:
         deadline = began + within_s + longer_s
         try:
             if self.credentials is None:
-                response = await self._client.call(address, command, deadline)
+                response = await self._caller.call(address, command, deadline)
             else:
                 sign = self.credentials.sign
-                response = await self._client.call(address, sign(command), deadline)
+                response = await self._caller.call(address, sign(command), deadline)
                 # If the peer refuses the account, its secret may have been rotated: read it again.
                 # With a new secret, `renew` replaces `sign`, and the request is sent once more.
                 if response.code not in accept and is_sign_in_refused(response):
                     self.credentials.renew()
                     if self.credentials.sign is not sign:  # a refused request was not carried out
                         command = self.credentials.sign(command)
-                        response = await self._client.call(address, command, deadline)
+                        response = await self._caller.call(address, command, deadline)
         except Unreachable as error:
             if error.sent:
                 raise NoAnswer(address, error.cause) from error

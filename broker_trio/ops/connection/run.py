@@ -19,12 +19,20 @@ from broker_trio.client.errors import AccessRefused, ClientError, NoRoute, TlsRe
 from broker_trio.client.options import OptionNames
 from broker_trio.client.routes.calls import Calls, warn_of_one_copy
 from broker_trio.client.routes.nameservers import Nameservers
+from broker_trio.client.routes.sent_changes import SentChanges
 from broker_trio.model.addresses import is_loopback
 from broker_trio.ops.connection.advice import failure_of, no_group, no_route
 from broker_trio.ops.connection.target import (
     ClusterTarget as ClusterTarget,  # noqa: PLC0414 -- `run` takes it
 )
-from broker_trio.ops.errors import Failure, NobodyReached, after_partial_work, sole_error
+from broker_trio.ops.errors import (
+    Failure,
+    NobodyReached,
+    OutcomeUnknown,
+    SafetyRefusal,
+    after_partial_work,
+    sole_error,
+)
 from broker_trio.remoting.client import RemotingClient, Unreachable
 
 T = TypeVar("T")
@@ -40,16 +48,20 @@ def run(
     """Run a coroutine on a cluster, and return its result. Raises `Failure`.
 
     Set `changes` if the work changes the cluster. A timeout then raises `OutcomeUnknown`, because
-    the request may have been executed. After such a run, no other on this target raises
-    `NobodyReached`, which says that nothing has changed.
+    the request may have been executed. `NobodyReached` and `SafetyRefusal` say that nothing has
+    changed, so neither is raised after a change, be it of this run or an earlier one on the target.
     """
     warnings: set[str] = set()
+    sent: SentChanges | None = None
 
     async def main() -> T:
+        nonlocal sent
         warn_of_one_copy.set(warnings.add)
         async with RemotingClient(target.connecting) as client:
             credentials = target.identity.credentials()
-            calls = Calls(client, timeout_s=target.timeout_s, credentials=credentials)
+            # A dry run may read with a request that can also change something.
+            sent = SentChanges(client) if changes else None
+            calls = Calls(client, timeout_s=target.timeout_s, credentials=credentials, changes=sent)
             cluster = Cluster(calls, Nameservers(calls, target.nameservers))
             try:
                 return await work(cluster)
@@ -64,8 +76,8 @@ def run(
         result = run_loop(main)
     except BaseExceptionGroup as group:
         failure = failure_of(sole_error(group), target, changes=changes)
-        if target.progress.has_changed and isinstance(failure, NobodyReached):
-            failure = after_partial_work(failure, "the change before that was made")
+        if isinstance(failure, NobodyReached | SafetyRefusal):
+            failure = _admit_changes(failure, target, sent)
         raise failure from group
     else:
         target.progress.has_changed |= changes
@@ -73,6 +85,16 @@ def run(
     finally:
         for warning in sorted(warnings):
             sys.stderr.write(f"warning: {warning}\n")
+
+
+def _admit_changes(failure: Failure, target: ClusterTarget, sent: SentChanges | None) -> Failure:
+    """Correct a failure which says that nothing has changed, unless that is true."""
+    if sent is not None and sent.unanswered:
+        text = f"{failure.message}; another request got no response, and may have been executed"
+        return OutcomeUnknown(text, failure.advice)
+    if target.progress.has_changed or (sent is not None and sent.is_any_made):
+        return after_partial_work(failure, "the command had made a change before that")
+    return failure
 
 
 def wait_for_local_cluster(target: ClusterTarget) -> None:
