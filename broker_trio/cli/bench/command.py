@@ -36,8 +36,10 @@ from broker_trio.cli.common.amounts import Amount, Size
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.common.names import GroupName, TopicName
+from broker_trio.cli.common.omissions import describe_omissions
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.progress import moving_line
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.errors import ClientError
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.run import ClusterTarget, run_connected
@@ -287,7 +289,10 @@ def unique_group() -> str:
 async def forget(mq: "Client", group: str) -> None:
     """Delete the consumer group of this run with its offsets; print why if that fails."""
     try:
-        await mq.admin.groups.delete(group, offsets=True, accept_loss=True)
+        with allow_partial() as omissions:  # The measurement is whole all the same.
+            await mq.admin.groups.delete(group, offsets=True, accept_loss=True)
+        for line in describe_omissions(omissions):
+            click.echo(f"the deletion of group {group} is {line}", err=True)
     except ClientError as error:
         advice = f"broker-trio group delete {shlex.quote(group)} --yes"
         click.echo(f"group {group} was not deleted: {error}\n next: {advice}", err=True)

@@ -15,7 +15,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 import anyio
 
-from broker_trio.client.admin.partial import report_problems
+from broker_trio.client.admin.partial import PartialAnswer, report_problems
 from broker_trio.client.admin.problems import DoneInPart
 from broker_trio.client.errors import ClientError, NoAnswer
 from broker_trio.remoting.client import Unreachable
@@ -95,6 +95,21 @@ async def ask_each(addresses: Mapping[K, A], request: Callable[[A], Awaitable[T]
     in_order = [key for key in addresses if key in responses]  # in the order of the requests
     failed = [key for key in addresses if key in problems]
     return Asked({key: responses[key] for key in in_order}, {key: problems[key] for key in failed})
+
+
+def report_unchanged(
+    changed: Collection[str], missing: Mapping[str, ClientError], *, dry_run: bool = False
+) -> None:
+    """Report the brokers to which a change could not be sent, after it was made on the others.
+
+    Outside `allow_partial` this raises `DoneInPart`, or `PartialAnswer` for a dry run.
+    """
+    try:
+        report_problems({name: f"left unchanged, since {why}" for name, why in missing.items()})
+    except PartialAnswer:
+        if dry_run:
+            raise
+        raise DoneInPart(changed, missing) from None
 
 
 def has_timed_out(problem: BaseException) -> bool:

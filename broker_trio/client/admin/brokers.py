@@ -123,14 +123,43 @@ class Brokers:
         Pass `info` if you have just read it.
         """
         info = info or await self._nameservers.cluster_info()
-        known: set[str] = set()
-        for cluster in info.cluster_addr_table:
+        return await self._list_absent(info, info.cluster_addr_table)
+
+    async def _list_absent(self, info: ClusterInfo, clusters: Iterable[str]) -> list[str]:
+        counts = await self._count_unregistered(info, clusters)
+        return sorted(name for name, count in counts.items() if count)
+
+    async def retired(self, info: ClusterInfo) -> list[str]:
+        """The brokers that have left the routes and are drained, so that nobody expects them."""
+        counts = await self._count_unregistered(info, info.cluster_addr_table)
+        return sorted(name for name, count in counts.items() if not count)
+
+    async def _count_unregistered(
+        self, info: ClusterInfo, clusters: Iterable[str]
+    ) -> dict[str, int]:
+        """The key queues that nameservers keep in these clusters' topics for brokers that left."""
+        known: dict[str, int] = {}
+        for cluster in clusters:
             try:
                 counts = (await self._nameservers.route(cluster)).key_queues or {}
             except (NoRoute, NotAllowed):  # Only a nameserver that keeps no key queues refuses.
                 continue
-            known |= {name for name, count in counts.items() if count}
-        return sorted(known - info.broker_addr_table.keys())
+            known |= {name: count or known.get(name, 0) for name, count in counts.items()}
+        return {name: count for name, count in known.items() if name not in info.broker_addr_table}
+
+    async def unchangeable(self, cluster: str = "", broker: str = "") -> dict[str, ClientError]:
+        """An error for each broker that `masters` leaves out: it is absent, or has no master.
+
+        There is none if a `broker` is named, because `masters` then raises.
+        """
+        if broker:
+            return {}
+        info = await self._nameservers.cluster_info()
+        registered = [
+            one for one in info.broker_addr_table.values() if cluster in {"", one.cluster}
+        ]
+        absent = await self._list_absent(info, [cluster] if cluster else info.cluster_addr_table)
+        return _choose_addresses(registered, absent, needs_master=True).missing
 
     async def expected(self, topic: str = "", *, needs_master: bool = False) -> ExpectedBrokers:
         """The brokers that should be asked about the cluster, or about one topic.

@@ -10,14 +10,14 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
-from broker_trio.client.admin.asking import Asked, ask_each, left_alone
+from broker_trio.client.admin.asking import Asked, ask_each, left_alone, report_unchanged
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.guard import Loss, find_confirmed_loss, must_count, refuse
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.offsets import Offsets, count_waiting
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.arguments import with_plain_arguments
-from broker_trio.client.errors import BrokerRefused, InvalidName
+from broker_trio.client.errors import BrokerRefused, ClientError, InvalidName
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -228,7 +228,10 @@ class Groups:
         group = config.group_name
         masters, before = await self._fetch_masters_and_configs(group, cluster, broker)
         after = {name: config for name in masters if name not in before.problems}
-        return list(await self._make(group, masters, before, after, accept_loss=accept_loss))
+        missing = await self._brokers.unchangeable(cluster, broker)
+        return list(
+            await self._make(group, masters, before, after, missing, accept_loss=accept_loss)
+        )
 
     async def create(
         self,
@@ -253,7 +256,8 @@ class Groups:
                 present = before.answers.get(name, SubscriptionGroupConfig(group))
                 changed = msgspec.structs.replace(present, **changes)
                 after[name] = _change_attributes(changed, attributes)
-        return await self._make(group, masters, before, after, accept_loss=accept_loss)
+        missing = await self._brokers.unchangeable(cluster, broker)
+        return await self._make(group, masters, before, after, missing, accept_loss=accept_loss)
 
     async def change(
         self,
@@ -275,8 +279,9 @@ class Groups:
             name: _change_attributes(msgspec.structs.replace(config, **changes), attributes)
             for name, config in known(group, before, masters).items()
         }
+        missing = await self._brokers.unchangeable()
         return await self._make(
-            group, masters, before, after, accept_loss=accept_loss, dry_run=dry_run
+            group, masters, before, after, missing, accept_loss=accept_loss, dry_run=dry_run
         )
 
     async def _fetch_masters_and_configs(
@@ -296,6 +301,7 @@ class Groups:
         masters: Mapping[str, str],
         before: Asked[str, SubscriptionGroupConfig],
         after: Mapping[str, SubscriptionGroupConfig],
+        missing: Mapping[str, ClientError],
         *,
         accept_loss: bool | Loss,
         dry_run: bool = False,
@@ -305,7 +311,7 @@ class Groups:
         `before` has the present configurations, and `after` the wanted ones, by broker name.
         `refuse` raises only if something would be lost. A master that was silent in `before` gets
         no request, and makes the change end with an error. A dry run returns `after`, and raises
-        only if no master has responded.
+        only if no master has responded. Both report the `missing` brokers, which have no master.
         """
         disabled = any(
             config.consume_enable and name in after and not after[name].consume_enable
@@ -324,6 +330,7 @@ class Groups:
         stored = {name: _drop_markers(config) for name, config in after.items()}
         if dry_run:
             Asked(stored, before.problems).require_any()
+            report_unchanged(stored, missing, dry_run=True)
             return stored
 
         async def one(name: str) -> SubscriptionGroupConfig:
@@ -340,7 +347,9 @@ class Groups:
             return stored[name]
 
         asked = await ask_each({name: name for name in after}, one)
-        return Asked(asked.answers, {**before.problems, **asked.problems}).done()
+        changed = Asked(asked.answers, {**before.problems, **asked.problems}).done()
+        report_unchanged(changed, missing)
+        return changed
 
     async def _count_waiting_messages(self, group: str, masters: Mapping[str, str]) -> Loss:
         """The group's unread messages, and its retries that still wait for their delay."""
@@ -377,7 +386,9 @@ class Groups:
                 held,
                 confirmed=find_confirmed_loss(accept_loss),
             )
+        missing = await self._brokers.unchangeable()
         if dry_run:
+            report_unchanged(names, missing, dry_run=True)
             return names
         header = DeleteSubscriptionGroupRequestHeader(group_name=group, clean_offset=offsets)
 
@@ -385,7 +396,9 @@ class Groups:
             await self._calls.ask(masters[name], RequestCode.DELETE_SUBSCRIPTIONGROUP, header)
 
         asked = await ask_each({name: name for name in names}, one)
-        return list(Asked(asked.answers, {**found.problems, **asked.problems}).done())
+        deleted = Asked(asked.answers, {**found.problems, **asked.problems}).done()
+        report_unchanged(deleted, missing)
+        return list(deleted)
 
     async def pause(self, group: str) -> Asked[str, None]:
         """Pause the group on every master: its consumers get no messages, and no errors.
@@ -425,6 +438,7 @@ class Groups:
         `dry_run=True` changes nothing.
         """
         masters = await self._brokers.masters_of_topic(topic)
+        _, missing = await self._brokers.expected(topic, needs_master=True)
         if not readable and must_count(accept_loss):
             consumed = await self._ask_topics(group)
             loss = await count_waiting(self._offsets, self._brokers, group, topic)
@@ -449,4 +463,6 @@ class Groups:
 
         asked = await ask_each(masters, one)
         asked.require_any()
-        return dict.fromkeys(asked.answers, readable) if dry_run else asked.done()
+        changed = dict.fromkeys(asked.answers, readable) if dry_run else asked.done()
+        report_unchanged(changed, missing, dry_run=dry_run)
+        return changed

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeVar, final
 
 import msgspec
 
-from broker_trio.client.admin.asking import Asked, ask_each, left_alone
+from broker_trio.client.admin.asking import Asked, ask_each, left_alone, report_unchanged
 from broker_trio.client.admin.brokers import Brokers, headless
 from broker_trio.client.admin.guard import Loss, find_confirmed_loss, must_count, refuse
 from broker_trio.client.admin.loss.counting import QueueCounter, ask_groups_of
@@ -32,7 +32,7 @@ from broker_trio.client.admin.loss.placement import (
 from broker_trio.client.admin.loss.topic_change import TopicChanger
 from broker_trio.client.admin.loss.topic_loss import TopicLosses
 from broker_trio.client.admin.offsets import Offsets
-from broker_trio.client.admin.problems import reasons
+from broker_trio.client.admin.problems import BrokerAbsent, reasons
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import (
     BrokerRefused,
@@ -281,16 +281,17 @@ class Topics:
         after = {name: config for name in placed.brokers if name not in problems}
         order = self._changer(topic, wanted, Asked(before.only(after).answers, problems))
         left_out = {} if broker else before.problems
-        return list(
-            await order.make(
-                after,
-                attributes,
-                accept_loss=accept_loss,
-                dry_run=False,
-                left_out=left_out,
-                everywhere=before,
-            )
+        missing = await self._find_missing(placed, cluster, broker)
+        changed = await order.make(
+            after,
+            attributes,
+            accept_loss=accept_loss,
+            dry_run=False,
+            left_out=left_out,
+            everywhere=before,
         )
+        report_unchanged(changed, missing)
+        return list(changed)
 
     async def create(
         self,
@@ -332,7 +333,8 @@ class Topics:
             attributes = ",".join(filter(None, [attributes, f"-{RESERVE_TIME}"]))
         order = self._changer(topic, wanted, Asked(before.only(after).answers, problems))
         left_out = {} if broker else before.problems
-        return await order.make(
+        missing = await self._find_missing(placed, cluster, broker)
+        changed = await order.make(
             after,
             attributes,
             accept_loss=accept_loss,
@@ -340,6 +342,18 @@ class Topics:
             left_out=left_out,
             everywhere=before,
         )
+        report_unchanged(changed, missing, dry_run=dry_run)
+        return changed
+
+    async def _find_missing(
+        self, placed: TopicPlacement, cluster: str, broker: str
+    ) -> dict[str, ClientError]:
+        """The brokers on which the topic may belong, and which its placement has not considered."""
+        missing = await self._brokers.unchangeable(cluster, broker)
+        if placed.hours == NO_TOPIC_RETENTION:
+            return missing
+        # A placement by retention has asked the slaves of a pair without a master.
+        return {name: why for name, why in missing.items() if isinstance(why, BrokerAbsent)}
 
     async def _is_reserved(self, broker: str, address: str) -> bool:
         """Whether the broker is reserved. False if it does not say; the change then reports why."""
@@ -438,9 +452,12 @@ class Topics:
                 perm = after[name].perm & ~Perm.WRITE
                 after[name] = msgspec.structs.replace(after[name], perm=perm)
         order = self._changer(topic, masters(route), before)
-        return await order.make(
+        absent = {} if broker else (await self._brokers.expected(topic)).missing
+        changed = await order.make(
             after, attributes, accept_loss=accept_loss, dry_run=dry_run, everywhere=everywhere
         )
+        report_unchanged(changed, absent, dry_run=dry_run)
+        return changed
 
     async def delete(
         self, topic: str, *, accept_loss: bool | Loss = False, dry_run: bool = False
@@ -454,10 +471,10 @@ class Topics:
         route = await self._nameservers.route(topic)
         found = masters(route)
         gone = headless(route)
+        _, missing = await self._brokers.expected(topic)
         closing = ""
         if must_count(accept_loss):
             present = await self._present(route, topic)
-            _, missing = await self._brokers.expected(topic)
             loss = await self._losses.whole(topic, found, present.answers)
             held = f"topic {topic} holds {loss.messages} messages, which would be lost"
             refuse(
@@ -472,6 +489,7 @@ class Topics:
                 await changer.close(find_confirmed_loss(accept_loss))
                 closing = changer.describe_closing(present.answers)
         if dry_run:
+            report_unchanged(found, missing, dry_run=True)
             return sorted(found)
         header = DeleteTopicRequestHeader(topic=topic)
 
@@ -481,6 +499,7 @@ class Topics:
         asked = await ask_each(found, on_broker)
         deleted = Asked(asked.answers, {**asked.problems, **gone}).done(closing)
         await self._forget(topic, list(deleted))
+        report_unchanged(deleted, missing)
         return sorted(deleted)
 
     async def _forget(self, topic: str, deleted: list[str]) -> None:

@@ -19,6 +19,7 @@ from typing import Final, Literal, Protocol, final
 import trio
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -341,7 +342,8 @@ async def clean_up(cluster: Cluster, pair: LoadedPair) -> None:
             f"broker-trio topic delete {NAME} --yes",
         ) from error
     try:
-        with suppress(NoSuchGroup):
+        # The group is only on this pair, so another that has no master does not matter.
+        with suppress(NoSuchGroup), allow_partial():
             await cluster.admin.groups.delete(NAME, offsets=True, accept_loss=True)
     except ClientError as error:
         raise Failure(

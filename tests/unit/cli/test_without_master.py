@@ -40,9 +40,11 @@ def test_no_dead_letters_is_said_only_of_the_brokers_that_have_a_master(cluster)
     assert list(cluster.json("dlq", "list", code=1)["problems"]) == ["broker-b"]
 
 
-def test_list_of_dead_letters_names_the_broker_that_may_have_more(cluster):
-    dead(cluster, "late")
-    printed = cluster.run("dlq", "list", code=1).output
+def test_list_of_dead_letters_names_the_broker_that_may_have_more():
+    with live() as cluster:
+        dead(cluster, "late")
+        with slave_left_alone(cluster):
+            printed = cluster.run("dlq", "list", code=1).output
     assert "late" in printed
     assert printed.count(NAMED) == 1
 
@@ -72,7 +74,7 @@ def test_unknown_topic_is_put_down_to_the_broker_without_a_master(cluster):
 
 @pytest.mark.parametrize("command", ["count", "peek"])
 def test_group_without_dead_letters_is_not_said_to_have_none_anywhere(cluster, command):
-    cluster.run("group", "create", "late")
+    cluster.run("group", "create", "late", "--broker", "broker-a")
     assert NAMED in cluster.run("dlq", command, "late", code=1).stderr
 
 

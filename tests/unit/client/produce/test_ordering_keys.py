@@ -5,6 +5,7 @@ from contextlib import suppress
 import pytest
 import trio
 
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.errors import ClientError, NoPermission
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.key_queues import KEYS_TRUSTED_S
@@ -188,8 +189,9 @@ async def test_a_deleted_topic_leaves_no_keys_at_a_broker_that_is_away(cluster):
     await cluster.create_topic("orders")
     await cluster.kill_broker("broker-b")
     async with cluster.connect() as mq:
-        await mq.admin.topics.delete("orders", accept_loss=True)
-        await mq.admin.topics.create("orders", {})
+        with allow_partial():  # Both changes miss broker-b.
+            await mq.admin.topics.delete("orders", accept_loss=True)
+            await mq.admin.topics.create("orders", {})
         assert list(await place(mq)) == KEYS
 
 
