@@ -78,3 +78,12 @@
       when: "'hosts_down' in groups"
       run_once: true
       tags: [always]
+
+    - name: Fail if Grafana could not be installed
+      ansible.builtin.fail:
+        msg: "Grafana is not installed on {{ without_grafana | join(', ') }}. This run has done all its other work"
+      vars:
+        without_grafana: "{{ hostvars | broker_trio.cluster.monitors_without_grafana(groups) }}"
+      when: without_grafana | length > 0 and not ansible_check_mode
+      run_once: true
+      tags: [always]

@@ -31,7 +31,9 @@ def test_cluster_is_deployed_without_grafanas_repository(watched: Watched) -> No
         "grafana_admin_password": "long enough",
         "grafana_repository": MIRROR_URL,
     }
-    summary = watched.play("site", "--limit", "monitor1,ns1").output.rpartition("PLAY RECAP")[2]
+    play = watched.play("site", "--limit", "monitor1,ns1", good=False)
+    assert (play.code, "This run has done all its other work" in play.failures) == (2, True)
+    summary = play.output.rpartition("PLAY RECAP")[2]
     assert "Grafana is not installed on monitor1" in summary
     assert "set grafana_repository to a mirror, or grafana_package" in summary
     assert watched.shell("monitor1", "ls /etc/apt/sources.list.d") == ""

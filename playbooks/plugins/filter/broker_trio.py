@@ -196,6 +196,7 @@ FILTERS = (
     status.status_report,
     status.work_obstacles,
     summary.deployment_summary,
+    summary.monitors_without_grafana,
     systems.bundle_options,
     systems.extension_options,
     systems.missing_packages,

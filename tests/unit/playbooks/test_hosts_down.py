@@ -71,6 +71,16 @@ def test_deployment_that_left_a_host_out_fails_at_its_end() -> None:
     assert not task.evaluate("when", {"groups": groups})
 
 
+def test_deployment_that_could_not_install_grafana_fails_at_its_end() -> None:
+    task = find_task("site.yml", "Fail if Grafana could not be installed", "msg")
+    hostvars: dict[str, Any] = {"m1": {}, "m2": {"grafana_error": "no repository"}}
+    given = {"hostvars": hostvars, "groups": {"monitors": ["m1", "m2"]}}
+    assert task.evaluate("when", given)
+    assert task.evaluate("msg", given).startswith("Grafana is not installed on m2.")
+    assert not task.evaluate("when", given | {"groups": {"monitors": ["m1"]}})
+    assert not task.evaluate("when", given | {"groups": {}})
+
+
 def test_change_of_a_mode_is_refused_while_a_host_is_down() -> None:
     hostvars, groups = cluster("a1")
     hostvars["ns1"]["tls_mode"] = "permissive"

@@ -66,6 +66,11 @@ def deployment_summary(hostvars: HostVars, groups: Groups, release: str) -> list
     return lines
 
 
+def monitors_without_grafana(hostvars: HostVars, groups: Groups) -> list[str]:
+    """The monitors on which this run should have installed Grafana, and could not."""
+    return [host for host in groups.get("monitors", []) if hostvars[host].get("grafana_error")]
+
+
 def _list_paused_groups(hostvars: HostVars, groups: Groups) -> Iterator[str]:
     """Yield a warning for each consumer group that topics.yml has left paused.
 
