@@ -25,8 +25,7 @@ from tests.partial.two_brokers import MESSAGES, freeze_pair, open_two_brokers
 from tests.unit.client.admin.cluster import Running
 from tests.unit.console.served import served
 
-# Also after its drain, the timeline lacks the events of the pair, and the message was on it.
-NEED_THE_PAIR = {"events", "message get"}
+NEED_THE_PAIR = {"message get"}  # Also after its drain, because the message was on it.
 COMMANDS = [one for one in READINGS if not one.is_page]
 FEW = 4  # of each thing: below every limit
 

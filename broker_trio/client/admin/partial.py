@@ -39,7 +39,7 @@ class Omission(msgspec.Struct, frozen=True):
     """One thing that an answer lacks.
 
     `subject` names it, such as a broker or "messages", and `reason` says why it is missing.
-    `is_chosen` marks a limit that the user has set, which is worth a note and is no failure.
+    `is_chosen` marks what the user has chosen, such as a limit: it is a note and no failure.
     """
 
     kind: Literal["broker", "limit", "right"]

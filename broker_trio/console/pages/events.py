@@ -4,10 +4,9 @@ from typing import Final
 
 from starlette.responses import Response
 
-from broker_trio.client.admin.partial import report_problems
 from broker_trio.console.visit import Visit
 from broker_trio.ops.text import now_ms
-from broker_trio.ops.views.events import list_gaps, merge_timelines, read_timelines
+from broker_trio.ops.views.events import merge_timelines, read_timelines, report_gaps
 
 DAY_MS: Final = 86_400_000
 
@@ -17,7 +16,7 @@ async def show_events(visit: Visit) -> Response:
     if since_ms is None:
         since_ms = now_ms() - DAY_MS
     servers = await read_timelines(visit.cluster, since_ms, info=visit.info)
-    report_problems(list_gaps(servers))
+    report_gaps(servers)
     rows = [
         row
         for row in reversed(merge_timelines(servers))

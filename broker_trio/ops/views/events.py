@@ -20,7 +20,7 @@ from broker_trio.client.admin.accounts.accounts import is_foreign
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of
-from broker_trio.client.admin.partial import report_problems, report_right
+from broker_trio.client.admin.partial import Omission, report, report_problems, report_right
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode
@@ -55,6 +55,7 @@ class ServerTimeline:
     broker_name: str = ""  # empty for a nameserver
     state: str = "recording"  # Or "not_recording", or "no_response".
     problem: str = ""
+    is_removed: bool = False  # on purpose, so it is not expected to respond
     hidden: int = 0  # events that the account may not see
     lost: int = 0  # events that are damaged or missing in the server's files
     unsaved: int = 0  # events that the server has only in memory
@@ -169,6 +170,10 @@ async def read_timelines(
     sizes = await _count_replicas(cluster, servers.values(), left, within_s=within_s)
     departed = find_departed(departures, present=servers, sizes=sizes)
     await ask_each(departed, read)
+    if departed:
+        removed_from = _list_complete(info, sizes) + await cluster.admin.brokers.retired(info)
+        for server in departed.values():
+            server.is_removed = server.broker_name in removed_from
     return [*servers.values(), *departed.values()]
 
 
@@ -200,6 +205,15 @@ async def _count_replicas(
 
     asked = await ask_each({name: running[name] for name in names & running.keys()}, count)
     return {name: size for name, size in asked.answers.items() if size is not None}
+
+
+def _list_complete(info: ClusterInfo, sizes: Mapping[str, int]) -> list[str]:
+    """The brokers that have a master and all their replicas, so any other replica was removed."""
+    return [
+        name
+        for name, data in info.broker_addr_table.items()
+        if name in sizes and data.master and len(data.broker_addrs) >= sizes[name]
+    ]
 
 
 def find_departed(
@@ -319,11 +333,18 @@ def list_gaps(servers: list[ServerTimeline]) -> dict[str, str]:
     return {server.label: gaps for server in servers if (gaps := server.describe_gaps())}
 
 
+def report_gaps(servers: list[ServerTimeline]) -> None:
+    """Report what the timeline lacks. The events of a removed server are only worth a note."""
+    report_problems(list_gaps([server for server in servers if not server.is_removed]))
+    for label, gaps in list_gaps([server for server in servers if server.is_removed]).items():
+        report(Omission("broker", label, f"was removed, and {gaps}", is_chosen=True))
+
+
 async def read_whole_timelines(cluster: Cluster, since_ms: int) -> list[ServerTimeline]:
     """As `read_timelines`, and report everything that they lack as omissions."""
     info = await cluster.nameservers.cluster_info()
     servers = await read_timelines(cluster, since_ms, info=info)
-    report_problems(list_gaps(servers))
+    report_gaps(servers)
     await cluster.admin.brokers.report_absent(info)
     if hidden := sum(server.hidden for server in servers):
         report_right("events", f"this account may not see {hidden} of the servers' events")
