@@ -4,10 +4,12 @@ import pytest
 import trio
 
 from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.view import kept_of
 from broker_trio.sim.simulate import simulate
 from tests.simulator.cluster.pair import TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import Operator
 from tests.simulator.cluster.producer import SimProducer
+from tests.waiting import until
 
 pytestmark = pytest.mark.medium
 
@@ -32,6 +34,29 @@ def test_an_idle_pair_that_lost_a_replica_gets_no_command_and_takes_the_next_sen
         producer.go(1)
         await producer.done()
         assert pair.history.sent[-1].outcome.name == "ACKED"
+        world.power_loss()
+
+    simulate(0, scenario)
+
+
+def test_a_new_pair_is_not_told_to_promote_while_its_own_takeover_awaits_the_lease():
+    """The master dies right after the start."""
+
+    async def scenario(world):
+        pair = Pair(world, TWO_DISKS)
+        for settings in pair.settings.values():
+            settings["takeover"] = "auto"
+        operator = Operator(pair)
+        await pair.wait_healthy()
+        await pair.end("b0")
+        assert verdict(await operator.poll()).instruction.command in {"", "broker-trio doctor"}
+        machine = pair.replica("b1").machine
+        await until(lambda: machine.kept.proposed is not None, pause_s=0.001)
+        seen = await operator.poll()
+        assert [kept_of(one).proposed is not None for one in seen.replicas.values()] == [True]
+        advice = verdict(seen).instruction
+        assert (advice.kind, advice.command) == ("wait", "")
+        await until(lambda: machine.is_master)
         world.power_loss()
 
     simulate(0, scenario)

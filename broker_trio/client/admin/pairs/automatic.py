@@ -42,12 +42,15 @@ def takes_over(view: PairView, slave: MemberStatus) -> bool:
 
 
 def finishes_its_proposal(view: PairView, replica: MemberStatus) -> bool:
-    """Return whether the epoch record that a replica has proposed is an action of its own."""
+    """Return whether a replica goes on announcing the epoch record that it has proposed (T6).
+
+    Its `actions` do not tell, since they list an action only once that is in force.
+    """
     failover = _find_active_failover(view, replica)
     proposed = kept_of(replica).proposed
-    if failover is None or proposed is None:
+    if failover is None or proposed is None or proposed.forced or proposed.is_switchover:
         return False
-    return any(action.epoch == proposed.epoch.counter for action in failover.actions)
+    return failover.would == "renew" or takes_over(view, replica)
 
 
 def renews_its_record(view: PairView, master: MemberStatus) -> bool:

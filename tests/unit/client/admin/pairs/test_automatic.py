@@ -20,6 +20,7 @@ from broker_trio.model.pair import (
     Reach,
     ReplicaSet,
     ReplicationLag,
+    Risk,
     Vitals,
 )
 from tests.unit.client.admin.pairs.views import (
@@ -62,7 +63,7 @@ class Case(NamedTuple):
     def with_failover(self, failover: FailoverStatus | None) -> PairView:
         address = ADDRESSES[self.actor]
         if failover is not None:
-            failover = replace(failover, would=self.would, actions=TOOK_OVER)
+            failover = replace(failover, would=self.would)
         actor = replace(self.seen.replicas[address], failover=failover)
         return self.seen._replace(replicas=self.seen.replicas | {address: actor})
 
@@ -82,6 +83,10 @@ CASES = {
     ),
     "failover under way": Case(
         view(replica(2, PairState.PROPOSING, proposed=TAKEOVER)), 2, "takeover", "promote"
+    ),
+    "degrade under way": Case(
+        view(replica(1, PairState.PROPOSING, proposed=replace(record(4, A), prev=BOTH.epoch))),
+        1, "renew", "degrade",
     ),
     "higher epoch left behind": Case(
         view(replica(1, MASTER), SLAVE_WITH_A_PROMISE), 1, "renew", "promote"
@@ -124,6 +129,14 @@ def test_a_slave_that_is_barred_or_asynchronous_must_be_promoted() -> None:
     lagging = Case(view(replica(2, DETACHED, one_copy), held=one_copy), 2, "takeover", "promote")
     for seen in (barred, lagging.with_failover(ACTIVE)):
         assert verdict(seen).instruction.kind == "promote"
+
+
+def test_a_forced_promotion_is_left_to_its_operator() -> None:
+    seen = view(
+        replica(2, PairState.PROPOSING, proposed=replace(TAKEOVER, risk=Risk("me", "a test", 0)))
+    )
+    advice = verdict(Case(seen, 2, "takeover", "promote").with_failover(ACTIVE)).instruction
+    assert (advice.kind, "--accept-loss" in advice.command) == ("finish", True)
 
 
 def test_nobody_is_told_to_undegrade_since_every_master_does_that() -> None:
