@@ -17,6 +17,7 @@ import trio
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.balance.balances import Balances, TopicSheet
 from broker_trio.broker.balance.message_ages import Ages
+from broker_trio.broker.balance.removed_copies import list_removed_copies
 from broker_trio.broker.balance.undelivered import with_undelivered
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.counters import BrokerStats
@@ -144,10 +145,14 @@ class OffsetAdmin:
             table: dict[MessageQueue, OffsetWrapper] = {}
             for topic in topics:
                 table.update(self._progress(group, sheets.get(topic), serialize))
+            removed = None
             if header.topic and serialize is Serialize.CBOR:
                 table = {
                     at: with_undelivered(one, self._offsets, group, at) for at, one in table.items()
                 }
+                removed = await list_removed_copies(
+                    self._store, self._offsets, group, header.topic, sheets
+                )
             balances = [one.total for topic, one in sheets.items() if not named or topic in named]
             stats = ConsumeStats(
                 await self._with_times(table),
@@ -156,6 +161,7 @@ class OffsetAdmin:
                 self._is_paused(group) if serialize is Serialize.CBOR else None,
                 self._lite_parent(group) if serialize is Serialize.CBOR else None,
                 self._locks.is_orderly(group) if serialize is Serialize.CBOR else None,
+                removed or None,
             )
             return Response(body=encode_body(stats, serialize))
 

@@ -39,6 +39,7 @@ from broker_trio.wire.bodies.offsets import (
     BrokerConsumeStats,
     ConsumeStats,
     OffsetWrapper,
+    RemovedCopies,
     decode_reset_offset,
 )
 from broker_trio.wire.bodies.topic_config import TopicOffset
@@ -74,7 +75,8 @@ class Lag(NamedTuple):
     over the brokers; also for topics in which an online group has only left offsets behind.
     `is_paused`: on at least one broker. A group that consumes the lite topics of `lite_parent` has
     all its figures in queue 0 of each broker; `lite_backlogs` is for callers that list the largest.
-    `is_locked`: a member that consumes in order holds a queue.
+    `is_locked`: a member that consumes in order holds a queue. `removed_copies`: by broker, in the
+    lag of one topic; None for a broker that does not report them.
     """
 
     group: str
@@ -86,6 +88,7 @@ class Lag(NamedTuple):
     lite_parent: str | None = None
     lite_backlogs: LitePage | None = None
     is_locked: bool = False
+    removed_copies: Mapping[str, list[RemovedCopies] | None] = {}
 
     @property
     def messages(self) -> int:
@@ -257,7 +260,9 @@ class Offsets:
             return decode_body(response.body, response.serialize, ConsumeStats)
 
         asked = await self._brokers.read_each(one, needs_master=True)
-        return lag_of(group, asked.answers.values(), reasons(asked.problems))
+        lag = lag_of(group, asked.answers.values(), reasons(asked.problems))
+        removed = {broker: stats.find_removed_copies() for broker, stats in asked.answers.items()}
+        return lag._replace(removed_copies=removed)
 
     async def everything(self) -> dict[str, Lag]:
         """The lag of every group that has committed offsets, by name."""

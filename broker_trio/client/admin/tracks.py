@@ -8,7 +8,8 @@ A verdict says only what the brokers have recorded. What they cannot show is "un
 
 Each step stores a further record with the message's unique key, and then the group passes the
 earlier one just as if its handler had succeeded. So only the last record tells what happened, and
-"consumed" needs a complete search for later ones. verdicts.py judges a record in a queue.
+"consumed" needs a complete search for later ones, and brokers whose retention has deleted none
+(broker/balance/removed_copies.py). verdicts.py judges a record in a queue.
 """
 
 from collections.abc import Iterable, Mapping
@@ -45,6 +46,7 @@ from broker_trio.wire.pop.bodies import LeaseList
 DELAY_TOPICS: Final = (names.SCHEDULE_TOPIC, names.TIMER_TOPIC)
 FOUND_MAX: Final = 64  # records that a broker returns for one key
 ROUNDS_MAX: Final = 3  # of searching and judging, while the message keeps moving
+CLOCKS_DIFFER_MS: Final = 5_000  # between brokers; `doctor` fails on more
 # If several brokers have a last record, the first of these verdicts counts.
 OF_COPIES: Final[tuple[Verdict, ...]] = ("retrying", "dead letter", "waiting", "unknown")
 # If a send was stored twice, the first of these counts, since one delivery is enough.
@@ -253,6 +255,10 @@ class MessageTracker:
                 return RecordOutcome(
                     "unknown", f"its retries cannot be looked up: {search.problem}"
                 )
+        if outcome.verdict == "consumed":
+            judged = copies or [tracked, *search.records]
+            if doubt := _explain_expired_copies(judged, lag):
+                return RecordOutcome("unknown", doubt)
         return outcome
 
     async def _read_lag(self, topic: str) -> Lag:
@@ -307,6 +313,8 @@ class MessageTracker:
         if message.topic == self._message.topic:
             outcome = await self._judge_original(copy, lag)
             return outcome._replace(detail=outcome.detail or "after it was sent back to its topic")
+        if deleted := _find_deleted_topic(copy, lag):
+            return RecordOutcome("unknown", f"it failed, and its copy was deleted with {deleted}")
         if names.is_dlq(message.topic):
             return await self._judge_letter(copy)
         if message.topic in DELAY_TOPICS:
@@ -381,6 +389,34 @@ class MessageTracker:
             if refusal.code != ResponseCode.QUERY_NOT_FOUND:
                 raise
             return LeaseList(cursor=0)  # The lite topic is idle.
+
+
+def _explain_expired_copies(records: list[LocatedRecord], lag: Lag) -> str:
+    """Say why retention may have deleted a copy that is newer than one of these records, or "".
+
+    Only another broker can have, since each one deletes its oldest records first.
+    """
+    for broker, removals in lag.removed_copies.items():
+        times = [one.message.store_timestamp_ms for one in records if one.broker != broker]
+        if not times:
+            continue
+        if removals is None:
+            return f"{broker} does not report whether it has deleted a retry or a dead letter"
+        for topic, expired_to_ms in ((one.topic, one.expired_to_ms) for one in removals):
+            if expired_to_ms is not None and min(times) <= expired_to_ms + CLOCKS_DIFFER_MS:
+                return f"the retention of {broker} may have deleted a copy of it in {topic}"
+    return next((f"{broker}: {why}" for broker, why in lag.problems.items()), "")
+
+
+def _find_deleted_topic(copy: LocatedRecord, lag: Lag) -> str | None:
+    """Return the topic that a copy is in or waits for, if that has been deleted since."""
+    message = copy.message
+    is_delayed = message.topic in DELAY_TOPICS
+    topic = message.properties.get(PROPERTY_REAL_TOPIC) if is_delayed else message.topic
+    for removed in lag.removed_copies.get(copy.broker) or ():
+        if removed.topic == topic and message.physical_offset < removed.deleted_to:
+            return topic
+    return None
 
 
 def _choose(outcomes: Iterable[RecordOutcome], order: tuple[Verdict, ...]) -> RecordOutcome:

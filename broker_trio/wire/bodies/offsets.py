@@ -76,6 +76,18 @@ class ReturnedRuns(msgspec.Struct, frozen=True):
     dismissed_ends: list[int] = []
 
 
+class RemovedCopies(msgspec.Struct, frozen=True, rename="camel"):
+    """Ours: a retry or dead-letter topic of which a deletion or retention has removed records.
+
+    Its records before the commit-log offset `deleted_to` were deleted with the topic. Retention may
+    have deleted the last copy of a message, which was stored at or before `expired_to_ms`.
+    """
+
+    topic: str
+    deleted_to: int = 0
+    expired_to_ms: int | None = None
+
+
 class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
     """Response to GET_CONSUME_STATS."""
 
@@ -86,6 +98,14 @@ class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
     is_paused: bool | None = None  # ours
     lite_parent: str | None = None  # ours: the parent of the group's lite topics
     is_locked: bool | None = None  # ours, since 0.14.0: an orderly consumer holds a queue's lock
+    # ours, since 0.14.0, if one topic is named. The usual empty list is left out.
+    removed_copies: list[RemovedCopies] | None = None
+
+    def find_removed_copies(self) -> list[RemovedCopies] | None:
+        """Return `removed_copies`; None for a broker before 0.14.0, which does not report them."""
+        if self.is_locked is None:  # Every newer broker sends this to our tools.
+            return None
+        return self.removed_copies or []
 
 
 class BrokerConsumeStats(msgspec.Struct, frozen=True, rename="camel"):

@@ -2,17 +2,23 @@
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from broker_trio.client.admin.dead_letters import Where
 from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.connect import Client
 from broker_trio.client.produce.receipt import Receipt
-from broker_trio.model.names import retry_topic
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.names import dlq_topic, retry_topic
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.actions.offsets import apply_reset, plan_reset
 from broker_trio.sim.world import World
+from broker_trio.wire.bodies.offsets import ConsumeStats
+from broker_trio.wire.headers.send import SendMessageRequestHeader
 from tests.sim.admin_calls import asking, create
 from tests.sim.clients import TOPIC, Member, client, send
+from tests.sim.groups.balances import EXPIRING
+from tests.sim.groups.shop import BOTH, roll_back, run_member
 from tests.simulated import simulated
 from tests.simulator.cluster.cluster import SimCluster, sound
 from tests.simulator.scenarios.mixed.cluster import MixedCluster
@@ -195,3 +201,171 @@ async def test_a_lite_topic_s_message_is_judged_by_its_own_offset(cluster: SimCl
         assert found[3] == "not started"
         await apply_reset(asking(mq), await plan_reset(asking(mq), "g", TOPIC, "last"))
         assert (await verdict(mq, unread))[0] == "passed"
+
+
+@pytest.mark.parametrize("mode", ["pull", "pop"])
+@pytest.mark.parametrize("retries", [0, 1])
+@simulated(69)
+async def test_a_message_whose_dead_letter_topic_was_deleted_is_not_consumed(
+    cluster: SimCluster, mode: str, retries: int
+) -> None:
+    """Also after a restart. The messages around it are consumed, and so is it in another group."""
+    await create(cluster)
+    options = {"mode": "pop"} if mode == "pop" else {}
+    member = await Member(cluster, "c1", retries_max=retries, fail={"m": 9}, **options).joined()
+    other = await Member(cluster, "c2", "other").joined()
+    async with client(cluster, "operator") as mq:
+        earlier, dead = await mq.send(TOPIC, "earlier"), await mq.send(TOPIC, "m")
+        await trio.sleep(30)
+        assert (await verdict(mq, dead))[0] == "dead letter"
+        await mq.admin.topics.delete(dlq_topic("g"), accept_loss=True)
+        later = await mq.send(TOPIC, "later")
+        await trio.sleep(6)
+        await member.stop()
+        await other.stop()
+        await cluster.stop("b0")
+        await cluster.up("b0")
+        await trio.sleep(5)
+        found, detail = await verdict(mq, dead)
+        assert (found, dlq_topic("g") in detail) == ("unknown", True)
+        assert await verdict(mq, earlier) == await verdict(mq, later) == ("consumed", "")
+        assert await verdict(mq, dead, "other") == ("consumed", "")
+
+
+@pytest.mark.parametrize("after_s", [0, 15], ids=["not due yet", "due"])
+@simulated(70)
+async def test_a_retry_whose_topic_was_deleted_is_not_pending(
+    cluster: SimCluster, after_s: int
+) -> None:
+    """Another retry is pending, so the group's count of retries does not tell."""
+    await create(cluster)
+    member = await Member(cluster, "c1", fail={"m": 1, "later": 1}).joined()
+    async with client(cluster, "operator") as mq:
+        lost = await mq.send(TOPIC, "m")
+        await trio.sleep(1)
+        await member.stop()
+        await trio.sleep(after_s)
+        await mq.admin.topics.delete(retry_topic("g"), accept_loss=True)
+        await member.joined()
+        later = await mq.send(TOPIC, "later")
+        await trio.sleep(2)
+        await member.stop()
+        assert await verdict(mq, later) == ("retrying", "attempt 2 is not due yet")
+        found, detail = await verdict(mq, lost)
+        assert (found, retry_topic("g") in detail) == ("unknown", True)
+
+
+async def fail_at_other_broker(mq: Client, topic: str) -> Receipt:
+    """Leave a consumed message at b0, and its copy at b1, as a client does that b0 refuses."""
+    await mq.admin.topics.create(topic, {"read_queue_nums": 1, "write_queue_nums": 1})
+    async with mq.subscribe(TOPIC, group="g") as subscription:
+        receipt = await mq.send(TOPIC, "m", queue=MessageQueue(TOPIC, "b0", 0))
+        async with await anext(subscription):
+            pass
+    header = SendMessageRequestHeader(
+        producer_group="p",
+        topic=topic,
+        default_topic="TBW102",
+        default_topic_queue_nums=1,
+        queue_id=0,
+        sys_flag=0,
+        born_timestamp=0,
+        flag=0,
+        properties=f"UNIQ_KEY\x01{receipt.message_id}\x02RETRY_TOPIC\x01{TOPIC}\x02",
+    )
+    address = await mq.admin.brokers.address_of("b1")
+    await mq.session.calls.ask(address, RequestCode.SEND_MESSAGE, header, body=b"m")
+    return receipt
+
+
+async def expire_first_segment(cluster: SimCluster, mq: Client, topic: str) -> None:
+    """Let the retention of b1 delete the first record of a topic."""
+    await create(cluster, topic="filler")
+    for _ in range(40):
+        await mq.send("filler", "x" * 3_000, queue=MessageQueue("filler", "b1", 0))
+    await until(lambda: cluster.parts("b1").store.queues.min_offset(topic, 0))
+
+
+@pytest.mark.parametrize("by", ["deletion", "retention"])
+@pytest.mark.parametrize("topic", [retry_topic("g"), dlq_topic("g")], ids=["retry", "letter"])
+@simulated(71, brokers=2, store=EXPIRING)
+async def test_a_message_whose_copy_another_broker_has_removed_is_not_consumed(
+    cluster: SimCluster, topic: str, by: str
+) -> None:
+    await create(cluster)
+    async with client(cluster, "operator") as mq:
+        failed = await fail_at_other_broker(mq, topic)
+        assert (await verdict(mq, failed))[0] in {"retrying", "dead letter"}
+        if by == "deletion":
+            await mq.admin.topics.delete(topic, accept_loss=True)
+        else:
+            if topic == dlq_topic("g"):  # Retention keeps a letter that waits.
+                (letters,) = [
+                    one for one in (await mq.admin.dead_letters.of("g")).queues if one.total
+                ]
+                await mq.admin.dead_letters.dismiss(letters)
+            await expire_first_segment(cluster, mq, topic)
+        found, detail = await verdict(mq, failed)
+        assert (found, topic in detail) == ("unknown", True)
+        await trio.sleep(6)
+        member = await Member(cluster, "c1").joined()
+        later = await mq.send(TOPIC, "later", queue=MessageQueue(TOPIC, "b0", 0))
+        await until(lambda: member.got)
+        await member.stop()
+        assert await verdict(mq, later) == ("consumed", "")
+
+
+@simulated(72, brokers=2, store=EXPIRING)
+async def test_a_handled_retry_that_expires_leaves_its_message_consumed(
+    cluster: SimCluster,
+) -> None:
+    await create(cluster)
+    async with client(cluster, "operator") as mq:
+        receipt = await fail_at_other_broker(mq, retry_topic("g"))
+        member = await Member(cluster, "c1").joined()
+        await until(lambda: member.got)
+        await member.stop()
+        await expire_first_segment(cluster, mq, retry_topic("g"))
+        assert await verdict(mq, receipt) == ("consumed", "")
+
+
+@simulated(73)
+async def test_a_message_that_a_stopped_tag_has_yet_to_catch_up_with_is_waiting(
+    cluster: SimCluster,
+) -> None:
+    """The group's offset is beyond it, and the filter that passed it has rejected it."""
+    shop = await roll_back(cluster)
+    missed, handled = shop.tagged("refunded"), shop.tagged("placed")
+    verdicts = await shop.track()
+    assert {verdicts[body] for body in missed} == {"other tags"}
+    member = await Member(cluster, "slow", filter=BOTH, handle_s=600).joined()
+    await trio.sleep(6)
+    verdicts = await shop.track()
+    assert member.got == []
+    assert {verdicts[body] for body in missed} == {"waiting"}
+    assert {verdicts[body] for body in shop.tagged("noise")} == {"other tags"}
+    assert {verdicts[body] for body in handled} <= {"consumed", "unknown"}
+    member.node.kill()  # A member that stops in good order would send its messages back.
+    await trio.sleep(5)
+    assert sorted(await run_member(cluster, "new", BOTH)) == missed
+    verdicts = await shop.track()
+    assert {verdicts[body] for body in missed + handled} == {"consumed"}
+
+
+@simulated(74, brokers=2)
+async def test_nothing_is_consumed_beside_a_broker_that_does_not_report_its_deletions(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The response of 0.13.0 and of Apache's broker has neither of the two fields."""
+    await create(cluster)
+    member = await Member(cluster, "c1").joined()
+    async with client(cluster, "operator") as mq:
+        receipt = await mq.send(TOPIC, "m", queue=MessageQueue(TOPIC, "b0", 0))
+        await until(lambda: member.got)
+        await member.stop()
+        monkeypatch.setattr(
+            "broker_trio.broker.admin.offsets.ConsumeStats",
+            lambda *fields: replace(ConsumeStats(*fields), is_locked=None, removed_copies=None),
+        )
+        found, detail = await verdict(mq, receipt)
+        assert (found, detail.startswith("b1 does not report")) == ("unknown", True)

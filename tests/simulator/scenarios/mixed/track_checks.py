@@ -97,11 +97,21 @@ class TrackChecks:
         facts = MessageFacts(*map(all, zip(before, MessageFacts.read(group, name), strict=True)))
         self.seen[track.verdict] += 1
         truth = self._find_contradiction(track, group, name, facts)
-        if not truth and is_calm and track.verdict != "consumed" and self._is_plain(group, name):
+        is_excused = track.verdict == "unknown" and self._has_deleted_failure(group)
+        is_due = is_calm and not is_excused and self._is_plain(group, name)
+        if not truth and is_due and track.verdict != "consumed":
             truth = "it was handled, and nothing has disturbed that"
         if truth and self.wrong_figure is None:
             text = f"{name} is tracked as {track.verdict} ({track.detail}), but {truth}"
             self.wrong_figure = WrongFigure(REPORTED, f"{group.name} ({group.kind}): {text}")
+
+    @staticmethod
+    def _has_deleted_failure(group: ModelGroup) -> bool:
+        """Whether a retry or a dead letter may be gone. No broker knows whose it was."""
+        failed = {
+            one for one in group.tried if group.messages[one].handling is not Handling.SUCCEEDS
+        }
+        return any(group.messages[one].is_deleted for one in (*failed, *group.interrupted))
 
     def _is_plain(self, group: ModelGroup, name: str) -> bool:
         """Whether a message was handled, and a broker has had every chance to record it."""
