@@ -6,6 +6,7 @@ import trio
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import kept_of
 from broker_trio.sim.simulate import simulate
+from tests.sim.status.asked_status import operator_of, start_pair, status_of
 from tests.simulator.cluster.pair import TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import Operator
 from tests.simulator.cluster.producer import SimProducer
@@ -58,5 +59,24 @@ def test_a_new_pair_is_not_told_to_promote_while_its_own_takeover_awaits_the_lea
         assert (advice.kind, advice.command) == ("wait", "")
         await until(lambda: machine.is_master)
         world.power_loss()
+
+    simulate(0, scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("replicas", [2, 3])
+def test_no_moment_of_an_automatic_failover_gets_a_command(replicas):
+    async def scenario(world):
+        pair = await start_pair(world, replicas=replicas)
+        advised = {}
+        async with operator_of(pair) as asked:
+            pair.node("b0").kill()
+            with trio.move_on_after(4):
+                while True:
+                    advice = verdict(await asked.admin.pairs.look("pair")).instruction
+                    if advice.command not in {"", "broker-trio doctor"}:
+                        advised[advice.command] = advice.text
+        assert advised == {}
+        assert (await status_of(pair)).pairs[0].copies == replicas - 1
 
     simulate(0, scenario)

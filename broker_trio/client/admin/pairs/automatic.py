@@ -10,7 +10,7 @@ operator who waits in vain prolongs an outage.
 from typing import Final
 
 from broker_trio.client.admin.pairs.view import PairView, is_unheard, kept_of
-from broker_trio.model.pair import FailoverStatus, Fitness, MemberStatus
+from broker_trio.model.pair import FailoverStatus, Fitness, MemberStatus, PairState
 
 UNFIT: Final = frozenset({Fitness.UNHEARD, Fitness.STALE, Fitness.FENCED, Fitness.NO_DISK})
 
@@ -44,13 +44,16 @@ def takes_over(view: PairView, slave: MemberStatus) -> bool:
 def finishes_its_proposal(view: PairView, replica: MemberStatus) -> bool:
     """Return whether a replica goes on announcing the epoch record that it has proposed (T6).
 
-    Its `actions` do not tell, since they list an action only once that is in force.
+    Its `actions` do not tell, since they list an action only once that is in force. The record
+    may not be on its disk yet, and then only its state shows the proposal.
     """
     failover = _find_active_failover(view, replica)
-    proposed = kept_of(replica).proposed
-    if failover is None or proposed is None or proposed.forced or proposed.is_switchover:
+    if failover is None or replica.state is not PairState.PROPOSING:
         return False
-    return failover.would == "renew" or takes_over(view, replica)
+    proposed = kept_of(replica).proposed
+    if proposed is not None and (proposed.forced or proposed.is_switchover):
+        return False
+    return failover.would != "takeover" or takes_over(view, replica)
 
 
 def renews_its_record(view: PairView, master: MemberStatus) -> bool:

@@ -700,7 +700,7 @@ def _advise_on_promotion(view: PairView) -> Instruction:
     best = successor(view)
     assert best is not None, "a pair whose replicas are all silent was judged before"
     if not against_promoting(view, best):
-        if automatic.takes_over(view, best):
+        if automatic.takes_over(view, best) or automatic.finishes_its_proposal(view, best):
             return Instruction("wait", f"{_describe_copy(view, best)}, and takes over by itself")
         # The other replica is silent and sends need two copies, so they would fail without
         # --one-copy.
