@@ -6,7 +6,7 @@ causes, each with a command to run next. `target` supplies the connection option
 these commands.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from broker_trio.client.admin.asking import ask_each
@@ -55,24 +55,31 @@ async def diagnose(
 
 
 async def diagnose_worst(
-    cluster: Cluster, target: ClusterTarget, *, count: int = WORST_MAX, observe_s: float = OBSERVE_S
+    cluster: Cluster,
+    target: ClusterTarget,
+    *,
+    count: int = WORST_MAX,
+    observe_s: float = OBSERVE_S,
+    also: Iterable[str] = (),
 ) -> tuple[list[Diagnosis], int]:
     """Diagnose up to `count` lagging groups. Also return how many others were not diagnosed.
 
-    Stuck groups come first, then those with the most lag. Raises `ClientError`, also if a master
-    does not respond, because each diagnosis would wait for that master.
+    Stuck groups come first, then those with the most lag, then those in `also`. Raises
+    `ClientError`, also if a master does not respond, because each diagnosis would wait for it.
     """
     with allow_partial() as omissions:
         lags = await cluster.admin.offsets.everything()
     for name, problem in omissions.brokers.items():
         raise ClientError(f"no response from {name}: {problem}")
     behind = [lag for lag in lags.values() if lag.messages and not is_hidden(lag.group)]
-    worst = {lag.group: lag.group for lag in sorted(behind, key=urgency, reverse=True)[:count]}
+    ranked = [lag.group for lag in sorted(behind, key=urgency, reverse=True)]
+    names = list(dict.fromkeys([*ranked, *also]))
+    worst = {name: name for name in names[:count]}
     asked = await ask_each(worst, lambda name: diagnose(cluster, target, name, observe_s=observe_s))
     if not asked.answers:
         asked.raise_first_error()
     found = list(asked.answers.values())  # The others count as not diagnosed.
-    return found, len(behind) - len(found)
+    return found, len(names) - len(found)
 
 
 def urgency(lag: Lag) -> tuple[bool, bool, int]:

@@ -122,7 +122,8 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The state of a cluster. `concerns` has all that is wrong or unobserved, the worst first.
 
     `groups` and `alerts` are None if they were not asked for, or could not be read. `unread_topics`
-    were created by a send, and no group reads them. `is_reached`: a nameserver has responded.
+    were created by a send, and no group reads them; None if none is known and a master has not
+    reported its own. `is_reached`: a nameserver has responded.
     """
 
     is_healthy: bool
@@ -133,7 +134,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     pairs: tuple[PairStatus, ...] = ()
     backups: tuple[BackupStatus, ...] = ()
     groups: tuple[GroupStatus, ...] | None = None
-    unread_topics: tuple[str, ...] = ()
+    unread_topics: tuple[str, ...] | None = None
     alerts: tuple[FiringAlert, ...] | None = None
     concerns: tuple[Concern, ...] = ()
 

@@ -40,7 +40,7 @@ from broker_trio.wire.bodies.route import ClusterInfo, decode_cluster_info
 
 T = TypeVar("T")
 
-GROUPS_MAX: Final = 100  # groups with lag that are diagnosed
+GROUPS_MAX: Final = 100  # groups with lag or dead letters that are diagnosed
 FAILURES: Final = (ClientError, RemoteProtocolError)
 
 
@@ -80,7 +80,7 @@ async def fetch_status(
 
 
 async def _add_groups(seen: Observation, cluster: Cluster, target: ClusterTarget) -> Observation:
-    """Diagnose the groups with lag, unless a silent broker would make that slow and incomplete."""
+    """Diagnose the groups with lag or dead letters, unless a silent broker would make that slow."""
     registered = [one for one in seen.brokers if one.broker_id is not None]
     if not registered:
         return seen
@@ -93,7 +93,8 @@ async def _add_groups(seen: Observation, cluster: Cluster, target: ClusterTarget
     limit_s = cluster.calls.timeout_s + OBSERVE_S
     try:
         with trio.fail_after(limit_s), allow_partial() as omissions:
-            diagnoses, others = await diagnose_worst(cluster, target, count=GROUPS_MAX)
+            dead = [one.group for one in await cluster.admin.dead_letters.groups() if one.waiting]
+            diagnoses, others = await diagnose_worst(cluster, target, count=GROUPS_MAX, also=dead)
     except trio.TooSlowError:
         return seen._replace(unobserved={"groups": f"that took more than {limit_s:g} s"})
     except FAILURES as error:
@@ -110,7 +111,7 @@ async def _add_groups(seen: Observation, cluster: Cluster, target: ClusterTarget
         if one.problem_count
     )
     gaps = [one.text for one in omissions]
-    gaps += [f"{others} with lag were not diagnosed"] if others else []
+    gaps += [f"{others} with lag or dead letters were not diagnosed"] if others else []
     return seen._replace(groups=found, unobserved={"some groups": gaps[0]} if gaps else {})
 
 

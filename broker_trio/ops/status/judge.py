@@ -74,7 +74,7 @@ def judge_status(
         pairs=tuple(pairs),
         backups=tuple(_find_backup(seen, pair) for pair in pairs),
         groups=seen.groups,
-        unread_topics=topics,
+        unread_topics=topics if topics or _knows_all_topics(seen, pairs) else None,
         alerts=seen.alerts,
         concerns=tuple(concerns),
     )
@@ -151,11 +151,12 @@ def _judge_presence(*, is_reached: bool, has_brokers: bool) -> Iterator[Concern]
 
 def _judge_applications(seen: Observation, topics: Sequence[str]) -> Iterator[Concern]:
     for group in seen.groups or ():
+        waiting = f" has {counted(group.lag, 'message')} waiting" if group.lag else ""
         yield Concern(
             level="act",
             kind="group",
             subject=group.name,
-            text=f"group {group.name} has {counted(group.lag, 'message')} waiting: {group.text}",
+            text=f"group {group.name}{waiting}: {group.text}",
             command=command("group", "why", group.name),
         )
     for alert in seen.alerts or ():
@@ -193,6 +194,16 @@ def _list_unread_topics(seen: Observation) -> tuple[str, ...]:
         one.facts for one in seen.brokers if one.broker_id == MASTER_ID and one.facts is not None
     ]
     return tuple(sorted({topic for facts in masters for topic in facts.unread_topics or ()}))
+
+
+def _knows_all_topics(seen: Observation, pairs: Sequence[PairStatus]) -> bool:
+    """Return whether the master of each broker name has reported its unread topics."""
+    reporting = {
+        one.broker_name
+        for one in seen.brokers
+        if one.broker_id == MASTER_ID and one.facts and one.facts.unread_topics is not None
+    }
+    return bool(pairs) and all(pair.name in reporting for pair in pairs)
 
 
 def _find_backup(seen: Observation, pair: PairStatus) -> BackupStatus:

@@ -20,7 +20,7 @@ from broker_trio.ops.views.cluster import brokers_of, nameservers_of
 from broker_trio.remoting import host_facts
 from broker_trio.wire.headers.route import ProxyHeartbeatRequestHeader
 from broker_trio.wire.retention import BackupProgress
-from tests.sim.clients import Member, send
+from tests.sim.clients import Member, client, send
 from tests.sim.status.asked_status import (
     list_down,
     operator_of,
@@ -163,6 +163,7 @@ async def test_dead_single_broker_counts_until_it_is_drained(cluster):
     status = await wait_for_status(cluster, lambda one: "drain" in one.next_command)
     (dead,) = list_down(status)
     assert dead.name == "b1"
+    assert status.unread_topics is None
     assert dead.host in list_hosts(cluster, "b1")
     assert status.next_command.endswith("broker-trio cluster drain b1 --yes -n ns0:9876")
     async with operator_of(cluster) as asked:
@@ -230,6 +231,16 @@ async def test_misspelt_topic_is_named_and_a_stopped_group_needs_attention(clust
     assert status.next_command == "broker-trio group why g -n ns0:9876"
     assert (status.is_healthy, status.has_reached("servers")) == (False, True)
     assert (await status_of(cluster, groups=False)).is_healthy
+
+
+@simulated(10)
+async def test_group_with_a_dead_letter_and_no_lag_needs_attention(cluster):
+    await send(cluster, ["a"], "t")
+    async with client(cluster, "worker") as mq, mq.subscribe("t", group="g", start="first") as got:
+        (await anext(got)).reject("it cannot be billed")
+        status = await wait_for_status(cluster, lambda one: one.groups and not one.groups[0].lag)
+    assert [(one.name, one.cause) for one in status.groups] == [("g", "dead_letters")]
+    assert status.needs_person
 
 
 @simulated(11)
