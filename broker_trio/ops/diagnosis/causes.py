@@ -75,7 +75,8 @@ class Diagnosis(NamedTuple):
     `unchecked`: what could not be checked, and why. `holders`: the client id that holds each queue.
     `evidence`: what shows that the group consumes, if anything does. `balances`: for each topic,
     its messages counted by their state in the group, such as waiting, done or dead. `missed`: the
-    brokers that could not be asked, with the reason. Any of them may have its retries or messages.
+    brokers that could not be asked, with the reason. Any of them may have its retries or messages,
+    so `lag` and `members` are then only lower bounds. No broker knows the lag if `is_broadcast`.
     """
 
     group: str
@@ -87,6 +88,7 @@ class Diagnosis(NamedTuple):
     evidence: str = ""
     balances: tuple[Balance, ...] = ()
     missed: Mapping[str, str] = {}
+    is_broadcast: bool = False
 
     @property
     def level(self) -> Literal["ok", "info", "warn", "fail"]:
@@ -117,19 +119,30 @@ class Diagnosis(NamedTuple):
         skipped = sum(sum(balance.skipped.values()) for balance in self.balances)
         if self.healthy and skipped:
             verdict += f", but has skipped {counted(skipped, 'message')}"
-        state = f"{counted(self.members, 'member')} online, a lag of {counted(self.lag, 'message')}"
-        return f"group {self.group} {verdict}: {state}"
+        sentence = f"group {self.group} {verdict}"
+        figures = self._describe_figures()
+        return f"{sentence}: {figures}" if figures else sentence
+
+    def _describe_figures(self) -> str:
+        """The members and the lag, as far as they were observed."""
+        bound = "at least " if self.missed else ""
+        figures = []
+        if self.members or not self.missed:
+            figures.append(f"{bound}{counted(self.members, 'member')} online")
+        if (self.lag or not self.missed) and not self.is_broadcast:
+            figures.append(f"a lag of {bound}{counted(self.lag, 'message')}")
+        return ", ".join(figures)
 
 
 def diagnosis_to_json(diagnosis: Diagnosis) -> dict[str, Any]:
-    """A diagnosis as JSON."""
+    """A diagnosis as JSON. A figure that was not observed in full is null."""
     return {
         "group": diagnosis.group,
         "healthy": diagnosis.healthy,
         "summary": diagnosis.summary,
         "evidence": diagnosis.evidence or None,
-        "members": diagnosis.members,
-        "lag": diagnosis.lag,
+        "members": None if diagnosis.missed else diagnosis.members,
+        "lag": None if diagnosis.missed or diagnosis.is_broadcast else diagnosis.lag,
         "balances": [balance_to_json(balance) for balance in diagnosis.balances],
         "causes": [_cause_to_json(cause) for cause in diagnosis.causes],
         "unchecked": list(diagnosis.unchecked),

@@ -103,6 +103,7 @@ def judge(facts: GroupFacts) -> Diagnosis:
         health_evidence(facts),
         tuple(shown_balances(facts.balances)),
         facts.missed_brokers,
+        facts.is_broadcast,
     )
 
 
