@@ -67,7 +67,7 @@ def doctor(
     configured = broker_config is not None or nameserver_config is not None
     # With a configuration file or --host, only this host is checked. This shell's file limit counts
     # only then, because in a check of the cluster each running server reports its own.
-    local = host_findings(broker_config, nameserver_config, limits=configured or host_only)
+    local = host_findings(broker_config, nameserver_config, is_alone=configured or host_only)
     findings = local
     reached = True  # False if no nameserver responds
     located = {}
@@ -109,14 +109,18 @@ def _is_wrong(finding: Finding, *, is_local: bool) -> bool:
     return finding.level != "ok"
 
 
-def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool) -> list[Finding]:
-    """The findings about this host; with `limits` those of processes started from this shell.
+def host_findings(broker: Path | None, nameserver: Path | None, *, is_alone: bool) -> list[Finding]:
+    """The findings about this host.
 
+    `is_alone`: the cluster is not checked, so this shell's limits count, and a server is expected.
     Raises `Failure` for a configuration that cannot be used.
     """
-    findings = [*([host.limits()] if limits else []), host.clock_is_kept()]
+    findings = [*([host.limits()] if is_alone else []), host.clock_is_kept()]
     if broker is nameserver is None:
-        findings += local_servers.of_this_host()
+        servers = local_servers.of_this_host()
+        if is_alone and not servers:
+            servers = [local_servers.report_no_server()]
+        findings += servers
         findings += outdated.find_outdated_servers()
     if broker is not None:
         findings += host.broker_host(load_config(broker, BrokerConfig, check))

@@ -56,6 +56,13 @@ def of_this_host() -> list[Finding]:
     return [finding for path, endpoint in endpoints for finding in check_server(path, endpoint)]
 
 
+def report_no_server() -> Finding:
+    """The warning for a host without a configured server, where silence would look like health."""
+    text = f"no server was checked: found none that is configured in {here.DIRECTORY}"
+    advice = "run this on the server's host; for a server of broker-trio up, read up's output"
+    return Finding("warn", CHECK, "this host", text, advice)
+
+
 def check_server(path: Path, endpoint: HttpEndpoint) -> list[Finding]:
     """Check that a server's addresses are this host's and not firewalled, then its readiness."""
     name = replica_of_instance(path.stem)

@@ -93,6 +93,13 @@ def test_unreadable_config_file_is_reported(
     assert found.advice == f"broker-trio nameserver --config {path} --check"
 
 
+def test_host_without_a_server_does_not_look_healthy(config_directory: Path) -> None:
+    printed = " ".join(invoke("doctor", "--host").stdout.split())
+    assert "warn serves this host: no server was checked" in printed
+    last = json.loads(invoke("doctor", "--host", "--json").stdout)["findings"][-1]
+    assert last["text"].endswith(f"found none that is configured in {config_directory}")
+
+
 def test_nothing_is_reported_if_nothing_is_installed(config_directory: Path) -> None:
     assert local_servers.of_this_host() == []
     config_directory.mkdir()
