@@ -16,7 +16,7 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.key_search import search_key
 from broker_trio.client.admin.offsets import Offsets
-from broker_trio.client.admin.partial import report_limit
+from broker_trio.client.admin.partial import report_limit, report_problems
 from broker_trio.client.admin.problems import BadPlace, ForeignMessageId, NoSuchMessage
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.consume.group_calls import GroupCalls
@@ -67,9 +67,20 @@ class Messages:
 
         Only brokers of this cluster are asked, because a unique key consists of hex digits, too,
         and would name the address of an unrelated host. Raises `ForeignMessageId` for any other id,
-        and `NoSuchMessage` if the broker has no message there.
+        and `NoSuchMessage` if the broker has no message there. While a broker is absent or has no
+        master, an unknown address may be its own: that is a partial answer, and raises `NoRoute`
+        inside `allow_partial`.
         """
-        address, offset = await self.place_of(message_id)
+        store_host, _ = _decode_offset_id(message_id)
+        try:
+            address, offset = await self.place_of(message_id)
+        except ForeignMessageId:
+            _, missing = await self._brokers.expected(needs_master=True)
+            if not missing:
+                raise
+            report_problems(missing)
+            text = f"cannot read message {message_id}: the broker at {store_host} is not registered"
+            raise NoRoute("", text) from None
         header = ViewMessageRequestHeader(offset=offset)
         try:
             response = await self._calls.ask(address, RequestCode.VIEW_MESSAGE_BY_ID, header)
@@ -87,12 +98,7 @@ class Messages:
 
         Raises `ForeignMessageId`.
         """
-        try:
-            address, offset = decode_message_id(message_id)
-        except RemoteProtocolError as error:
-            raise ForeignMessageId(message_id, str(error)) from error
-        if not 0 < int(address.rpartition(":")[2]) <= PORT_MAX:  # a unique key has no port there
-            raise ForeignMessageId(message_id, "it is a producer's message id, which needs a topic")
+        address, offset = _decode_offset_id(message_id)
         replica = await self._brokers.replica_at(address)
         if replica is None:
             raise ForeignMessageId(message_id, f"no broker is registered at {address}")
@@ -256,6 +262,17 @@ class Messages:
         names = {queue.broker_name: queue.broker_name for queue in wanted}
         asked = await ask_each(names, read_broker)
         return [message for messages in asked.partial().values() for message in messages]
+
+
+def _decode_offset_id(message_id: str) -> tuple[str, int]:
+    """The address and the physical offset in an offset message id. Raises `ForeignMessageId`."""
+    try:
+        address, offset = decode_message_id(message_id)
+    except RemoteProtocolError as error:
+        raise ForeignMessageId(message_id, str(error)) from error
+    if not 0 < int(address.rpartition(":")[2]) <= PORT_MAX:  # a unique key has no port there
+        raise ForeignMessageId(message_id, "it is a producer's message id, which needs a topic")
+    return address, offset
 
 
 def _by_store_time(lists: Iterable[list[MessageExt]]) -> list[MessageExt]:
