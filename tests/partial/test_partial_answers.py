@@ -8,19 +8,22 @@ import json
 import re
 import shlex
 from collections.abc import Iterator
+from ipaddress import ip_address
 from typing import NamedTuple
+from unittest import mock
 
 import click
 import pytest
 
 from broker_trio.cli.main import cli
 from broker_trio.console.site import PAGES
+from broker_trio.ops.views.tracking import MAY_WAIT
 from playbooks.plugins.module_utils.rmq_cli import Cli
 from tests.docs.commands_page import commands
 from tests.guards.exceptions import LOSES_NOTHING
-from tests.guards.stage import MASTER, SINGLE, SLAVE, Stage, kill
+from tests.guards.stage import MASTER, SINGLE, SLAVE, Stage, address_of, kill
 from tests.guards.ways import OnStage
-from tests.partial.readings import FROM_ROUTES, NOT_RUN, READINGS, Reading
+from tests.partial.readings import FROM_ROUTES, NOT_RUN, ON_B, READINGS, Reading
 from tests.partial.two_brokers import MESSAGES, freeze_pair, open_two_brokers
 from tests.unit.client.admin.cluster import Running
 from tests.unit.console.served import served
@@ -101,6 +104,33 @@ def check_pair_is_named(stage: Stage, reading: Reading) -> None:
         assert not lines or MASTER in json.dumps(json.loads(lines[-1])["incomplete"])
 
 
+LOOKUPS = ["message get", "message track", "message resend --group billing --dry-run"]
+
+
+def check_absence_is_not_claimed(stage: Stage, line: str) -> str:
+    """Look for a message of the pair, and return the error."""
+    shown = show(stage, Reading(line))
+    *lacks, error, advice = shown.warning.splitlines()
+    assert not shown.is_success
+    assert any(one.startswith(f"incomplete: {MASTER}") for one in lacks), shown.warning
+    assert error.startswith("error: cannot "), shown.warning
+    assert advice.startswith(" next: broker-trio status")
+    return error
+
+
+def check_unique_key_may_exist(stage: Stage) -> None:
+    for lookup in LOOKUPS:
+        check_absence_is_not_claimed(stage, f"{lookup} {ON_B} --topic orders")
+    # With a trace, `track` has something to print although it does not find the message.
+    step = {"at_ms": 0, "event": "sent", "topic": "orders"}
+    step |= dict.fromkeys(("group", "attempt", "took_ms", "client"))
+    with mock.patch("broker_trio.ops.views.tracking.steps_of", return_value=([step], None)):
+        shown = show(stage, Reading("message track", ON_B))
+    assert "sent" in shown.text
+    assert MAY_WAIT not in shown.text
+    assert "next: broker-trio status" in shown.warning
+
+
 @pytest.fixture(scope="class")
 def frozen(few: Stage) -> Iterator[Stage]:
     with freeze_pair(few):
@@ -112,6 +142,9 @@ class TestFrozen:
     @for_each([one for one in READINGS if one.line not in FROM_ROUTES])
     def test_frozen_pair_is_named(self, frozen: Stage, reading: Reading) -> None:
         check_pair_is_named(frozen, reading)
+
+    def test_message_of_the_pair_is_not_called_absent(self, frozen: Stage) -> None:
+        check_unique_key_may_exist(frozen)
 
 
 @pytest.fixture(scope="class")
@@ -142,6 +175,16 @@ class TestGone:
     @for_each(READINGS)
     def test_pair_that_left_the_routes_is_named(self, gone: Stage, reading: Reading) -> None:
         check_pair_is_named(gone, reading)
+
+    def test_message_of_the_pair_is_not_called_absent(self, gone: Stage) -> None:
+        check_unique_key_may_exist(gone)
+
+    @pytest.mark.parametrize("lookup", LOOKUPS)
+    def test_offset_id_of_the_pair_is_not_called_foreign(self, gone: Stage, lookup: str) -> None:
+        host, _, port = address_of(MASTER).partition(":")
+        offset_id = f"{int(ip_address(host)):08X}{int(port):08X}{0:016X}"
+        error = check_absence_is_not_claimed(gone, f"{lookup} {offset_id}")
+        assert error.endswith(f"the broker at {address_of(MASTER)} is not registered")
 
     @pytest.mark.parametrize(
         "line", ["message query orders order", "consume orders --from-first --no-commit"]

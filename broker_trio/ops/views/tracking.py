@@ -11,7 +11,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.partial import allow_partial, report_limit, report_right
+from broker_trio.client.admin.partial import (
+    allow_partial,
+    list_reported,
+    report_limit,
+    report_right,
+)
 from broker_trio.client.admin.problems import ForeignMessageId, NoSuchMessage
 from broker_trio.client.errors import NoRoute, NotAllowed
 from broker_trio.model.errors import ClientError
@@ -72,8 +77,12 @@ async def by_any_id(
     `verb` is the subcommand of `message` that an error's advice suggests running again.
     `trace_problem` says why the trace, which would name the topic, could not be read.
     """
+    status = next_command("broker-trio status", target)
     if topic is not None:
         found = await cluster.admin.messages.by_key(topic, message_id, unique=True)
+        if not found and _is_incomplete():
+            text = f"cannot tell whether topic {topic} has message {message_id}"
+            raise Failure(f"{text}: the search is incomplete", status)
         if not found:
             by_key = shlex.join(["broker-trio", "message", "query", topic, message_id])
             waiting = waiting_advice(target, topic, message_id)
@@ -92,6 +101,13 @@ async def by_any_id(
         raise Failure(text, next_command(advice, target)) from error
     except NoSuchMessage as error:
         raise Failure(str(error)) from error
+    except NoRoute as error:
+        raise Failure(str(error), status) from error
+
+
+def _is_incomplete() -> bool:
+    """Whether a message that was not found may be in what could not be read."""
+    return any(not one.is_chosen for one in list_reported())
 
 
 def waiting_advice(target: ClusterTarget, topic: str, message_id: str) -> str:
@@ -205,7 +221,7 @@ def _advise(
     target: ClusterTarget, topic: str, unique_key: str, transaction: TransactionState | None
 ) -> str | None:
     if transaction is None:
-        return waiting_advice(target, topic, unique_key)
+        return None if _is_incomplete() else waiting_advice(target, topic, unique_key)
     if transaction == "rolled back":
         return None
     return next_command("broker-trio transaction list", target)
