@@ -68,6 +68,7 @@ BESIDE_THE_TABLE = {
     "pairAddresses",
     *("keyQueues", "plannedQueues", "ordered", "template", "movesKeys"),  # of key queues
     *("below", "nextBelow", "isCut"),  # of a search by key in pages
+    *("deadLetter", "attemptsMax"),  # so that a consumer can log each dead letter
     "__ZONE_NAME",
     "__ZONE_MODE",
     "MSG_REGION",
