@@ -114,10 +114,14 @@ def list_reported() -> list[Omission]:
     return list(_collecting.get() or ())
 
 
+def is_incomplete() -> bool:
+    """Whether something that was not found may be in what could not be read."""
+    return any(not one.is_chosen for one in list_reported())
+
+
 def qualify(none_found: str) -> str:
     """Restrict a text such as "no message" to what was read, if anything has been left out."""
-    is_whole = all(one.is_chosen for one in list_reported())
-    return none_found if is_whole else f"{none_found}, as far as could be read"
+    return f"{none_found}, as far as could be read" if is_incomplete() else none_found
 
 
 def report(*omissions: Omission) -> None:

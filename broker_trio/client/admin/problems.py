@@ -91,7 +91,7 @@ class ForeignMessageId(ClientError):
     """This is no offset message id of this cluster; it may be a message's unique key."""
 
     def __init__(self, message_id: str, cause: str) -> None:
-        super().__init__(f"{message_id} is not an offset id of this cluster: {cause}")
+        super().__init__(f"{message_id} is not an offset id of a registered broker: {cause}")
 
 
 class BadPlace(ClientError):

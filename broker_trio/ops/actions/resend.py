@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.partial import is_incomplete
 from broker_trio.client.errors import NoRoute
 from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt
 from broker_trio.model.names import is_dlq, retry_topic
@@ -72,6 +73,9 @@ async def _find_original(
     if message.topic in WAITING_TOPICS:
         topic = message.properties.get(PROPERTY_REAL_TOPIC, message.topic)
         delivered = await _find_in(cluster, topic, message)
+        if delivered is None and is_incomplete():
+            text = f"cannot tell whether message {message.message_id} has reached topic {topic}"
+            raise Failure(one_line(text), next_command("broker-trio status", target))
         if delivered is None:
             text = f"message {message.message_id} has not reached topic {topic}; {MAY_WAIT}"
             raise Failure(one_line(text), waiting_advice(target, topic, message.message_id))

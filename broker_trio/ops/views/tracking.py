@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.partial import (
     allow_partial,
-    list_reported,
+    is_incomplete,
     report_limit,
     report_right,
 )
@@ -80,7 +80,7 @@ async def by_any_id(
     status = next_command("broker-trio status", target)
     if topic is not None:
         found = await cluster.admin.messages.by_key(topic, message_id, unique=True)
-        if not found and _is_incomplete():
+        if not found and is_incomplete():
             text = f"cannot tell whether topic {topic} has message {message_id}"
             raise Failure(f"{text}: the search is incomplete", status)
         if not found:
@@ -103,11 +103,6 @@ async def by_any_id(
         raise Failure(str(error)) from error
     except NoRoute as error:
         raise Failure(str(error), status) from error
-
-
-def _is_incomplete() -> bool:
-    """Whether a message that was not found may be in what could not be read."""
-    return any(not one.is_chosen for one in list_reported())
 
 
 def waiting_advice(target: ClusterTarget, topic: str, message_id: str) -> str:
@@ -221,7 +216,7 @@ def _advise(
     target: ClusterTarget, topic: str, unique_key: str, transaction: TransactionState | None
 ) -> str | None:
     if transaction is None:
-        return None if _is_incomplete() else waiting_advice(target, topic, unique_key)
+        return None if is_incomplete() else waiting_advice(target, topic, unique_key)
     if transaction == "rolled back":
         return None
     return next_command("broker-trio transaction list", target)

@@ -486,7 +486,7 @@ def test_unique_key_without_topic_opens_no_connection(
     dialled = len(cluster.asked)
     for other in (receipt["message_id"], "0A01020300002A9F" + "0" * 16):
         result = run("message", command, other, code=1)
-        assert f"{other} is not an offset id of this cluster" in result.stderr
+        assert f"{other} is not an offset id of a registered broker" in result.stderr
         assert "--topic TOPIC" in result.stderr
     output = run("message", command, "7F000001C2D5FF12" + "0" * 16, code=1).stderr
     assert ("it is a producer's message id" in output, "127.0.0.1:-" in output) == (True, False)
