@@ -135,9 +135,9 @@ async def test_story_goes_from_the_producer_to_each_group(web, cluster, rocketmq
     await cluster.topic("orders")
     async with rocketmq.connect(group="checkout", message_traces=True) as producer:
         receipt = await producer.send("orders", "o-17")
-    for group in ("billing", "audit"):
-        await cluster.admin.groups.create(group, {})
-        await cluster.admin.offsets.commit(group, cluster.queue("orders"), rocketmq.address, 1)
+        for group in ("billing", "audit"):
+            async with producer.subscribe("orders", group=group, start="first") as messages:
+                (await anext(messages)).ack()
     await cluster.kill_off("audit", receipt.offset_message_id, cause="no price")
     text = (await web.get(f"/message?id={receipt.message_id}")).text
     assert "sent by checkout" in text

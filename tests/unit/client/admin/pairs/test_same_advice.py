@@ -193,7 +193,9 @@ def test_command_playbook_console_and_page_agree(state: State, monkeypatch) -> N
     word, _, text = line.partition(": ")
     assert (word, without_options(command)) == (state.word, state.command)
 
-    assert trio.run(read_console, connect) == (text, state.command)
+    # As `status` does, the console says what is wrong before it advises a promotion.
+    problem = f"{verdict(state.seen).problem}; " if word == "promote" else ""
+    assert trio.run(read_console, connect) == (problem + text, state.command)
 
     asked = {"pair_name": NAME, "stdout": run("pair", "status", NAME, "--json", code=code).stdout}
     (shown,) = f.status_report(*inventory(), ask(state.seen, asked))["told"]["status"]["pairs"]
