@@ -175,6 +175,11 @@ async def leases(scene: Scene) -> None:
     await scene.admin.offsets.leases("popping", QUEUE, scene.address)
 
 
+async def list_retired(scene: Scene) -> object:
+    brokers = scene.admin.brokers
+    return await brokers.retired(await brokers._nameservers.cluster_info())
+
+
 async def dismiss(scene: Scene) -> None:
     for queue in (await scene.admin.dead_letters.of(GROUP)).queues:
         await scene.admin.dead_letters.dismiss(queue)
@@ -242,6 +247,13 @@ METHODS: dict[str, Call] = {
     "Puller.pull": lambda s: s.puller.pull(QUEUE, 0),
     "Puller.commit": lambda s: s.puller.commit(QUEUE, 1),
     "Brokers.replicas": lambda s: s.admin.brokers.replicas(),
+    "Brokers.absent": lambda s: s.admin.brokers.absent(),
+    "Brokers.report_absent": lambda s: s.admin.brokers.report_absent(),
+    "Brokers.retired": list_retired,
+    "Brokers.unchangeable": lambda s: s.admin.brokers.unchangeable(),
+    "Brokers.expected": lambda s: s.admin.brokers.expected(TOPIC),
+    "Brokers.read_each": lambda s: s.admin.brokers.read_each(s.admin.statistics.runtime),
+    "Brokers.readable_queues": lambda s: s.admin.brokers.readable_queues(TOPIC),
     "Brokers.replica_at": lambda s: s.admin.brokers.replica_at("127.0.0.1:10911"),
     "Brokers.masters": lambda s: s.admin.brokers.masters(),
     "Brokers.address_of": lambda s: s.admin.brokers.address_of("broker-a"),

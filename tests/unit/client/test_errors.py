@@ -9,7 +9,10 @@ import pytest
 
 import broker_trio
 from broker_trio import Durability, NoAnswer, Receipt, Unreachable, connect
+from broker_trio.client.admin.dead_queue import DeadQueue
 from broker_trio.client.admin.guard import Loss
+from broker_trio.client.admin.partial import Omission
+from broker_trio.model.route import MessageQueue
 from broker_trio.testing.options import Options
 from broker_trio.testing.threaded import open_threaded
 
@@ -19,6 +22,8 @@ ARGUMENTS = {
     "float": 1.5,
     "bool": False,
     "ClientError": NoAnswer("b:1", "silent"),
+    "DeadQueue": DeadQueue(MessageQueue("%DLQ%g", "b", 0), "b:1", 0, 1, 0),
+    "list[Omission]": [Omission("broker", "b", "silent")],
     "Loss": Loss(messages=3),
     "Sequence[Receipt | None]": [RECEIPT, None],
     "Sequence[Receipt]": [RECEIPT],

@@ -51,11 +51,10 @@ pytestmark = pytest.mark.rocketmq(accounts=[ADMIN, SHOP, *ACCOUNTS.values()])
 async def consumed_by_two_groups(cluster):
     await cluster.topic("orders")
     offset_id = await cluster.send("orders", b"the body", key="o-17", uniq="U17")
-    for group in ("audit", "billing"):
-        await cluster.admin.groups.create(group, {})
-        await cluster.admin.offsets.commit(
-            group, cluster.queue("orders"), cluster.rocketmq.address, 1
-        )
+    async with cluster.rocketmq.connect(user="admin") as mq:
+        for group in ("audit", "billing"):
+            async with mq.subscribe("orders", group=group, start="first") as messages:
+                (await anext(messages)).ack()
     return offset_id
 
 
