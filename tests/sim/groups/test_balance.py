@@ -5,6 +5,7 @@ import trio
 
 from broker_trio import sql
 from broker_trio.broker.metrics.group_samples import group_samples
+from broker_trio.client.admin.partial import allow_partial
 from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.sim.groups.balances import EXPIRING, balance, exact
@@ -219,7 +220,9 @@ async def test_a_silent_broker_makes_no_figure_zero(cluster: SimCluster) -> None
     await send(cluster, numbered(2))
     cluster.world.network.boot("operator")
     cluster.world.network.cut("operator", "b1")
-    figures = (await balance(cluster)).figures()
+    with allow_partial() as omissions:
+        figures = (await balance(cluster)).figures()
+    assert list(omissions.brokers) == ["b1"]
     assert (figures["waiting"], figures["dead"], figures["skipped"]) == (1, None, None)
 
 

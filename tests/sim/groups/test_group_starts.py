@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from broker_trio.broker.config import PullSection
+from broker_trio.client.admin.problems import DoneInPart
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
@@ -114,7 +115,8 @@ async def test_stopped_group_gets_the_messages_of_added_queues(world, read, rest
 async def add_a_broker_to_a_stopped_group(world):
     cluster = await started(world, brokers=2)
     await cluster.stop("b1")
-    await create(cluster, 2, "T")
+    with pytest.raises(DoneInPart):
+        await create(cluster, 2, "T")
     await send(cluster, OLD, "T")
     await start_and_stop(cluster)
     await cluster.up("b1")
