@@ -4,13 +4,14 @@ It runs before anything is installed, so it imports the standard library only.
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from tests.groups import Need
 
@@ -25,8 +26,6 @@ Both tools would split a plain path at its spaces.
 """
 DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops", "recipes", "mutation")
 TOOLS: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "broker-trio-ci")
-RECENT_GO: Final = "go-nocgo=1.26"  # Debian 12's cannot build the benchmarks' load.
-RUST: Final = "rust=1.96"  # Debian 12's cannot build the dependencies of the client.
 SEAWEEDFS: Final = "seaweedfs=4.18"  # Its options change between releases.
 INOTIFY_LIMIT: Final = Path("/proc/sys/fs/inotify/max_user_instances")
 INOTIFY_ENOUGH: Final = 1024
@@ -34,10 +33,7 @@ PYTHON_HEADER: Final = str(Path(sysconfig.get_path("include"), "Python.h"))
 
 PROGRAMS: Final[Mapping[Need, Mapping[str, str]]] = {
     Need.COMPILER: {"gcc": "build-essential", PYTHON_HEADER: "python3-dev"},
-    Need.CLIENTS: {
-        "javac": "openjdk-17-jdk-headless", "mvn": "maven", "node": "nodejs", "npm": "npm",
-        "go": "golang-go", "pgrep": "procps", "curl": "curl",
-    },
+    Need.CLIENTS: {"pgrep": "procps", "curl": "curl"},
     Need.MONITORING: {
         "promtool": "prometheus", "amtool": "prometheus-alertmanager",
         "prometheus-node-exporter": "prometheus-node-exporter", "curl": "curl",
@@ -60,6 +56,26 @@ PROGRAMS: Final[Mapping[Need, Mapping[str, str]]] = {
 """The programs and files behind a need, each with its Debian package."""
 
 
+class Toolchain(NamedTuple):
+    """A language's tools: the command that prints their version, and conda-forge's package."""
+
+    command: tuple[str, ...]
+    version: str
+    package: str
+
+
+TOOLCHAINS: Final[Mapping[Need, Sequence[Toolchain]]] = {
+    Need.CLIENTS: (
+        Toolchain(("javac", "--version"), "25", "openjdk"),
+        Toolchain(("mvn", "--version"), "3.10", "maven"),
+        Toolchain(("node", "--version"), "26", "nodejs"),
+        Toolchain(("go", "version"), "1.27", "go-nocgo"),
+    ),
+    Need.RUST: (Toolchain(("cargo", "--version"), "1.100", "rust"),),
+}
+"""The oldest versions that build the tests' clients. Debian 12's are older."""
+
+
 class Missing(Exception):
     """A tool or right that the machine lacks, and how to get it, in one line."""
 
@@ -70,7 +86,6 @@ def extend_path() -> None:
         TOOLS / "uv/bin",
         TOOLS / "actionlint/bin",
         TOOLS / "seaweedfs/bin",
-        TOOLS / "rust/bin",
         "/usr/sbin",
         "/sbin",
     ]
@@ -126,10 +141,25 @@ def provide_uv() -> None:
     run("pip", "install", "-q", "--target", TOOLS / "uv", "uv", **PIN_VARIABLES)
 
 
-def provide_recent_go() -> str:
-    """Install a Go that builds the benchmarks' load. Returns a PATH that begins with it."""
-    go = from_conda_forge(RECENT_GO, TOOLS / "go")
-    return os.pathsep.join([str(go), os.environ["PATH"]])
+def is_recent(toolchain: Toolchain) -> bool:
+    """Whether the toolchain on PATH has the wanted version, or a later one."""
+    if shutil.which(toolchain.command[0]) is None:
+        return False
+    printed = subprocess.run(toolchain.command, capture_output=True, text=True, check=False).stdout
+    found = re.search(r"\d+(\.\d+)+", printed)
+    return found is not None and _split_version(found[0]) >= _split_version(toolchain.version)
+
+
+def _split_version(version: str) -> list[int]:
+    return [int(number) for number in version.split(".")]
+
+
+def provide_toolchain(toolchain: Toolchain) -> None:
+    """Put conda-forge's build first on PATH, unless the machine's own is recent."""
+    if not is_recent(toolchain):
+        package = f"{toolchain.package}={toolchain.version}"
+        programs = from_conda_forge(package, TOOLS / package.replace("=", "-"))
+        os.environ["PATH"] = os.pathsep.join([str(programs), os.environ["PATH"]])
 
 
 def provide(needs: Iterable[Need]) -> None:
@@ -145,8 +175,9 @@ def provide(needs: Iterable[Need]) -> None:
         from_conda_forge("actionlint", TOOLS / "actionlint")
     if Need.S3 in needed and shutil.which("weed") is None:
         from_conda_forge(SEAWEEDFS, TOOLS / "seaweedfs")
-    if Need.RUST in needed and shutil.which("cargo") is None:
-        from_conda_forge(RUST, TOOLS / "rust")
+    for need in sorted(needed & TOOLCHAINS.keys(), key=str):
+        for toolchain in TOOLCHAINS[need]:
+            provide_toolchain(toolchain)
     if Need.CLIENTS in needed:
         run("tests/peers/peers", "setup")
     if Need.HOSTS in needed and int(INOTIFY_LIMIT.read_text()) < INOTIFY_ENOUGH:

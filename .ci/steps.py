@@ -147,8 +147,6 @@ def prepare(group: Group, directory: Path) -> Command:
         "BROKER_TRIO_REQUIRE_INTEROP": "1",
         "BROKER_TRIO_REQUIRE_FLEET": "1",
     }
-    if Need.RECENT_GO in group.needs:
-        variables["PATH"] = machine.provide_recent_go()
     if Need.HOSTS in group.needs:
         require_lab()
     if Need.HOSTS in group.needs or group.name == "install":

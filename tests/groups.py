@@ -23,6 +23,7 @@ SLOW_DIRECTORIES: Final = ("tests/interop", "tests/fleet")
 """All their tests have a slow mark, so the README's command does not import them."""
 PYTHONS: Final = ("3.11", "3.12", "3.13", "3.14", "3.15")
 OLDEST_PYTHON: Final = PYTHONS[0]
+"""That of Debian 12. Servers run on a host's own Python, and the client on an application's."""
 
 
 class Need(Enum):
@@ -36,7 +37,6 @@ class Need(Enum):
     BALANCERS = auto()
     BROWSER = auto()
     EMULATOR = auto()
-    RECENT_GO = auto()
     RUST = auto()
     S3 = auto()
     ROOT = auto()
@@ -117,11 +117,11 @@ GROUPS: Final = (
     Group("check", 60, (Need.ACTIONLINT,), kind=Kind.CHECK),
     Group(FAST, 80, WITH_RULES, kind=Kind.README),
     Group(MEDIUM, 90, WITH_RULES, ("tests/sim/", "tests/"), workers=2),
+    Group("fast-3.11", 170, OTHER_PYTHON, kind=Kind.README, python="3.11"),
     Group("fast-3.12-without-native", 200, (Need.MONITORING, Need.MICROMAMBA), kind=Kind.README,
           python="3.12"),
     Group("fast-3.13", 170, OTHER_PYTHON, kind=Kind.README, python="3.13"),
     Group("fast-3.14-newest", 170, OTHER_PYTHON, kind=Kind.README, python="3.14", is_pinned=False),
-    Group("fast-3.15", 170, OTHER_PYTHON, kind=Kind.README, python="3.15"),
     Group("sim", 80, NATIVE, kind=Kind.FIXED_SEEDS),
     Group("sim-fresh", 300, NATIVE, kind=Kind.FRESH_SEEDS),
     Group("regressions", 50, NATIVE,
@@ -174,7 +174,7 @@ GROUPS: Final = (
     Group("apache-5.4", 30, CLIENTS, _files("interop", "apache_5_4")),
     Group("interop-rest", 300, (*NETWORKS, Need.MICROMAMBA), ("tests/interop/",), workers=2),
     Group("sim-slow", 800, NATIVE, ("tests/sim/",), workers=2),
-    Group("bench", 410, (*CLIENTS, Need.MICROMAMBA, Need.RECENT_GO),
+    Group("bench", 410, (*CLIENTS, Need.MICROMAMBA),
           ("tests/bench/test_smoke.py", "tests/bench/"), workers=2),
     Group("packaging", 350, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
           workers=3),

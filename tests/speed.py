@@ -7,7 +7,7 @@ from typing import Final
 
 ADDITIONS: Final = "x = 0\nfor _ in range(10_000_000): x += 1"
 ADDITIONS_S: Final = 0.8
-"""The CPU time of that program on a good machine, in Debian's Python."""
+"""The CPU time of that program on a good machine, in an optimised Python."""
 
 
 def measure_slowness(clock: Callable[[], float]) -> float:

@@ -25,7 +25,7 @@ jobs:
       - name: Install what a checkout and .ci/run need to start
         run: |
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends ca-certificates git python3
+          apt-get install -y -qq --no-install-recommends ca-certificates git
           # The workspace belongs to the runner's user, and the container runs as root.
           git config --system safe.directory '*'
       - uses: actions/checkout@v5
@@ -37,6 +37,10 @@ jobs:
           init-shell: none
           generate-run-shell: false
           post-cleanup: none
+      - name: Install Python
+        run: |
+          micromamba create -qy -p /opt/python -c conda-forge python=3.15 pip
+          echo /opt/python/bin >>"$GITHUB_PATH"
       - run: .ci/run "$ARGUMENT"
         env:
           ARGUMENT: ${{ inputs.argument }}

@@ -23,7 +23,10 @@ from setuptools.errors import BaseError, CCompilerError
 HERE = Path(__file__).parent
 BASELINES = {"x86_64": "-march=x86-64", "aarch64": "-march=armv8-a"}
 CPU_FLAG = re.compile(r"(?<!\S)-m(?!(?:32|64)\b)\S+")
-FLAGS = ["-O3", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong", "-fno-plt"]
+STANDARD = "-std=gnu2x"  # C23, by the name that the compilers of Debian 12 and RHEL 9 know too
+FLAGS = [
+    STANDARD, "-O3", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong", "-fno-plt"
+]  # fmt: skip
 NATIVE = runpy.run_path(str(HERE / "__init__.py"))
 ZIG = "ziglang>=0.14,<0.18"
 PYCONFIG = {

@@ -13,7 +13,7 @@ from tests.interop.grpc.site import GrpcSite
 
 PAGE = (Path(__file__).parents[2] / "docs" / "clients.md").read_text()
 SECTION = r"(?s)\n## Rust with gRPC\n.*?```toml\n(.*?)```.*?```rust\n(.*?)```"
-PACKAGE = '[package]\nname = "hello"\nversion = "1.0.0"\nedition = "2021"\n\n'
+PACKAGE = '[package]\nname = "hello"\nversion = "1.0.0"\nedition = "2024"\n\n'
 BUILD_S = 1_200
 
 

@@ -100,8 +100,9 @@ def test_every_playbook_runs_on_hosts():
 def test_every_supported_python_has_a_group():
     classified = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
     assert tuple(classified) == PYTHONS
-    of_debian_12 = "3.11"  # which the group `fast` uses
-    assert {group.python or of_debian_12 for group in GROUPS} == set(PYTHONS)
+    newest = PYTHONS[-1]  # which .ci/run requires, and the group `fast` uses
+    assert f"sys.version_info < ({newest.replace('.', ', ')})" in (ROOT / ".ci/run").read_text()
+    assert {group.python or newest for group in GROUPS} == set(PYTHONS)
 
 
 def test_every_requirement_is_pinned_without_an_address():
@@ -135,12 +136,19 @@ def test_drawn_group_never_takes_a_run_past_its_time():
 
 def test_group_with_the_name_of_a_directory_is_no_path_for_pytest(monkeypatch, tmp_path):
     monkeypatch.setattr(machine, "provide", lambda _needs: None)
-    monkeypatch.setattr(machine, "provide_recent_go", lambda: "")
     monkeypatch.setattr(machine, "install_pinned", lambda *_: None)
     words = steps.prepare(BY_NAME["grafana"], tmp_path).words
     assert (ROOT / "grafana").is_dir()
     assert "--group=grafana" in words
     assert "grafana" not in words
+
+
+@pytest.mark.parametrize(
+    ("printed", "is_recent"),
+    [("go version go1.27.5 linux", True), ("go1.100.0", True), ("go1.9.4", False), ("", False)],
+)
+def test_toolchain_is_compared_by_the_numbers_of_its_version(printed, is_recent):
+    assert machine.is_recent(machine.Toolchain(("echo", printed), "1.27", "go")) is is_recent
 
 
 def test_list_prints_all_groups_as_json():
