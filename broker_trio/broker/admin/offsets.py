@@ -72,7 +72,7 @@ GROUPS_A_SLICE: Final = 10  # in GET_BROKER_CONSUME_STATS, whose entries are lon
 class OffsetAdmin:
     """The offset requests of administrators, tools and slaves."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0917
         self,
         store: Store,
         topics: BrokerTopics,

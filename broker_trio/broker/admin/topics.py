@@ -89,7 +89,7 @@ def _read_origin(header: CreateTopicRequestHeader) -> TopicOrigin | None:
 class TopicAdmin:
     """The topic requests of administrators and tools."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0917
         self,
         store: Store,
         topics: BrokerTopics,

@@ -74,7 +74,7 @@ class ReservationJournal:
 
     kind = "lease"  # the released name of a reservation, in outputs and metrics
 
-    def __init__(
+    def __init__(  # noqa: PLR0917
         self,
         store: Store,
         admission: Admission,

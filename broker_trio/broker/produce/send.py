@@ -84,7 +84,7 @@ class ScannedItem(NamedTuple):
 class Send:
     """Handles the send requests of one broker."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0917
         self,
         store: Store,
         admission: Admission,

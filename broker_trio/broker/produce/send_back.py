@@ -89,7 +89,7 @@ def is_dead(reconsume_times: int, reconsume_max: int, wanted_level: int) -> bool
 class SendBackHandler:
     """Handles CONSUMER_SEND_MSG_BACK (36), and redirects sends to a retry topic."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0917
         self,
         store: Store,
         admission: Admission,

@@ -80,7 +80,7 @@ class Producer:
         tracing = tracing_of(session.client_id, wanted=session.options.tracing)
         self._span = no_span if tracing is None else tracing.sending
 
-    def send(
+    def send(  # noqa: PLR0917
         self,
         topic: str,
         body: Body,

@@ -94,7 +94,8 @@ class ClientCalls:
                     raise ConnectionError(f"a response has over {self._response_bytes_max} bytes")
                 self._http.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
             elif isinstance(event, events.StreamEnded | events.StreamReset):
-                if call := self._open.pop(event.stream_id, None):  # A reset may follow the end.
+                call = self._open.pop(event.stream_id, None)  # A reset may follow the end.
+                if call is not None:
                     ended.append(call)
         return ended
 

@@ -142,7 +142,7 @@ def record_size(topic: str, body_size: int, properties_size: int, sys_flag: int)
     return fixed + body_size + len(topic_field(topic)) + properties_size
 
 
-def record_parts(
+def record_parts(  # noqa: PLR0917
     topic: str,
     queue_id: int,
     queue_offset: int,

@@ -302,7 +302,7 @@ class Dashboard:
             ],
         ]
 
-    def _panel(
+    def _panel(  # noqa: PLR0917
         self, kind: str, title: str, text: str, queries: tuple[PanelQuery, ...], unit: str, width: int,
         height: int, options: Json, thresholds: list[Json] | None,
         mappings: list[Json] | None = None, custom: Json | None = None, decimals: int | None = None,

@@ -128,7 +128,7 @@ async def test_row_3_a_damaged_queue_is_rebuilt_in_place(
     for name in victims:
         disk.unlink(f"{directory}/{name}")
     if damage == "last page":
-        disk.open(f"{directory}/{sorted(before)[-1]}").truncate(20)
+        disk.open(f"{directory}/{max(before)}").truncate(20)
     if damage == "all queues":
         for path in files(disk, "consumequeue"):
             disk.unlink(path)

@@ -233,7 +233,7 @@ async def test_a_broker_without_the_topic_has_the_route_asked_again(
         net.topics["t"] = {"b1": 2}
         net.stored.clear()
         receipts = [await mq.send("t", b"x") for _ in range(6)]
-    assert sorted(receipt.attempts for receipt in receipts)[-1] == 2
+    assert max(receipt.attempts for receipt in receipts) == 2
     assert sum(receipt.attempts for receipt in receipts) == 7
     assert not [event for event in events if isinstance(event, BrokerSuspected)]
 

@@ -62,7 +62,7 @@ async def test_a_handler_runs_inside_the_trace_of_its_message(rocketmq: RocketMQ
                     if fails:
                         raise KeyError("first")
                 assert not trace.get_current_span().get_span_context().is_valid
-    assert sorted(seen)[0] == 0
+    assert min(seen) == 0
     assert set(seen) == {0xABC, 0}
 
 
