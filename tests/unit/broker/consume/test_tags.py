@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from broker_trio import Delivered, sql
 from broker_trio.broker.tables.saving import ChangeSaver
 from broker_trio.client.admin.guard import LossRefused
+from broker_trio.client.admin.problems import DoneInPart
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.names import pop_retry_topic_v2
@@ -375,7 +376,8 @@ async def test_broker_that_is_added_during_a_rollback_keeps_the_dropped_tag(
     cluster: SimCluster,
 ) -> None:
     await cluster.stop("b1")
-    await create(cluster, 2, TOPIC)
+    with pytest.raises(DoneInPart):
+        await create(cluster, 2, TOPIC)
     await run_member(cluster, "first", BOTH)
     await cluster.up("b1")
     await create(cluster, 2, TOPIC)

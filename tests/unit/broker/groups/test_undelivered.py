@@ -7,7 +7,7 @@ RED = frozenset({1})
 
 
 def test_one_filter_has_one_range_unless_another_has_read_in_between():
-    tally = QueueTally(0)
+    tally = QueueTally(0, seen_to=13)
     tally.add_filtered(2, 3, RED)
     tally.add_filtered(5, 6, RED)
     tally.add_filtered(9, 10, RED, wanted_from=8)
@@ -20,7 +20,7 @@ def test_one_filter_has_one_range_unless_another_has_read_in_between():
 
 
 def test_forgotten_and_long_filters_leave_their_messages_unknown():
-    tally = QueueTally(0)
+    tally = QueueTally(0, seen_to=91)
     for number in range(FILTERS_MAX):
         tally.add_filtered(10 * number, 10 * number + 1, frozenset({number}))
     tally.add_filtered(90, 91, "a" * (FILTER_CHARS_MAX + 1))
@@ -28,20 +28,19 @@ def test_forgotten_and_long_filters_leave_their_messages_unknown():
     assert unknown == [(90, 91), (0, 10)]
 
 
-def test_what_an_older_release_has_filtered_is_unknown():
-    tally = QueueTally(0, filtered=2, filtered_from=3, filtered_to=8)
+def test_filtered_range_of_a_stored_tally_without_filters_is_unknown():
+    tally = QueueTally(0, seen_to=8, filtered=2, filtered_from=3, filtered_to=8)
     assert tally.list_undelivered(8) == [UndeliveredRange(3, 8, "unknown")]
 
 
-def test_unseen_messages_are_unknown_only_in_a_group_that_filters():
+def test_unseen_messages_are_unknown_also_in_a_group_without_a_filter():
+    """Its consumer may have sought past them."""
     tally = QueueTally(0, seen_to=9, unseen=((2, 4),))
-    assert tally.list_undelivered(12) == []
-    tally.has_filter = True
     assert [(one.begin, one.end) for one in tally.list_undelivered(12)] == [(2, 4), (9, 12)]
 
 
 def test_reset_takes_back_what_a_filter_has_rejected_behind_it():
-    tally = QueueTally(0)
+    tally = QueueTally(0, seen_to=8)
     tally.add_filtered(2, 3, RED)
     tally.add_filtered(7, 8, RED)
     tally.rewind(5)
