@@ -63,6 +63,8 @@ def start(driver_of) -> Iterator[Callable[..., GrpcClient]]:
 
         def client(language: str, site: GrpcSite, kind: str, *topics: str, **options) -> GrpcClient:
             options = {**site.access, "topics": ",".join(topics), **options}
+            if language == "node" and "tls" in options:  # Node.js refuses TLS to an IP address.
+                options["endpoint"] = str(options["endpoint"]).replace("127.0.0.1", "localhost")
             given = {name: value for name, value in options.items() if value is not None}
             return stack.enter_context(closing(GrpcClient(driver_of(language), kind, given)))
 
