@@ -144,7 +144,7 @@ async def test_group_that_has_started_elsewhere_keeps_nothing_at_a_broker_withou
         assert list_begins(cluster, "b1") == [0]
         brokers = [BrokerSeen("b1", 0, (await mq.admin.brokers.masters()).popitem()[1], {}, {})]
         (finding,) = await overdue_findings(asking(mq), brokers)
-    assert (finding.level, finding[-1]) == ("warn", "broker-trio group delete G")
+    assert (finding.level, finding.advice) == ("warn", "broker-trio group delete G")
     cluster.parts("b0").offsets.commit("G", "T", 0, 0)
     await trio.sleep(40)
     assert list_begins(cluster, "b1") == [2]

@@ -44,4 +44,7 @@ def test_reset_takes_back_what_a_filter_has_rejected_behind_it():
     tally.add_filtered(2, 3, RED)
     tally.add_filtered(7, 8, RED)
     tally.rewind(5)
-    assert tally.list_undelivered(5) == [UndeliveredRange(2, 5, "filtered", codes=[1])]
+    assert tally.list_undelivered(5) == [
+        UndeliveredRange(2, 5, "filtered", codes=[1]),
+        UndeliveredRange(0, 5, "unknown"),  # How many of the filtered ones remain is an estimate.
+    ]
