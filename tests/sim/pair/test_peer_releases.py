@@ -28,8 +28,8 @@ def releases(monkeypatch):
     by_host = {}
     report = FactsAdmin._report
 
-    def report_release(self, request, load):
-        response = report(self, request, load)
+    def report_release(self, request, *figures):
+        response = report(self, request, *figures)
         serialize = request.command.serialize
         facts = decode_body(response.body, serialize, HostFacts)
         release = by_host.get(HOSTS[facts.name], "0.13.0")
