@@ -25,7 +25,7 @@ POLL_S: Final = 0.5
 
 @click.command()
 @click.option(
-    "--wait",
+    "--wait-for",
     "goal",
     type=click.Choice(get_args(StatusGoal)),
     is_flag=False,
@@ -38,7 +38,7 @@ POLL_S: Final = 0.5
     type=Amount(Quantity.SECONDS, 0, 86_400),
     default=120,
     show_default=True,
-    help="With --wait: fail after this long.",
+    help="With --wait-for: fail after this long.",
 )
 @click.option(
     "--alertmanager",
@@ -75,11 +75,11 @@ def status(
 ) -> None:
     """Show all servers and pairs, and what to do next.
 
-    Exits with 0 if the cluster is healthy, or has reached the state of --wait; with 4 if no
+    Exits with 0 if the cluster is healthy, or has reached the state of --wait-for; with 4 if no
     nameserver responds; and otherwise with 1.
     """
     if goal is not None and options.every_s is not None:
-        raise click.UsageError("--wait and --watch exclude each other")
+        raise click.UsageError("--wait-for and --watch exclude each other")
     target = options.target
     expected = () if expect is None else _read_expected(expect)
     latest: ClusterStatus | None = None

@@ -27,7 +27,7 @@ from broker_trio.ops.status.servers import list_broker_names, list_servers
 LEVELS: Final = ("act", "wait", "note")
 NAMED_MAX: Final = 5  # topics or settings in one sentence
 HARMLESS_SEVERITIES: Final = frozenset({"info", "none"})
-WAIT: Final = "broker-trio status --wait healthy"
+WAIT: Final = "broker-trio status --wait-for healthy"
 DOCTOR: Final = "broker-trio doctor"
 RESTART: Final = "ansible-playbook -i INVENTORY broker_trio.cluster.restart"
 

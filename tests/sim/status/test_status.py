@@ -120,7 +120,7 @@ async def test_returning_replica_needs_only_patience(world):
     status = await wait_for_status(cluster, lambda one: not one.needs_person)
     assert not status.is_healthy
     assert status.has_reached("writable")
-    assert status.next_command.startswith("broker-trio status --wait")
+    assert status.next_command.startswith("broker-trio status --wait-for")
     await wait_for_status(cluster, lambda one: one.is_healthy)
 
 

@@ -52,7 +52,7 @@ def test_exit_code_is_0_only_while_nothing_needs_a_person(tmp_path: Path, alertm
     with running(tmp_path, "--replicas", "3", "--restart-after", "600") as up:
         ready = up.line()
         status = ("status", "-n", ready["nameservers"][0], *PATIENT)
-        assert invoke(*status, "--wait", code=0).stdout.endswith("\nhealthy\n")
+        assert invoke(*status, "--wait-for", code=0).stdout.endswith("\nhealthy\n")
         assert len(invoke(*status, "--json", "--watch", "--times", "1").stdout.splitlines()) == 1
 
         env = {"BROKER_TRIO_ALERTMANAGER": alertmanager}
@@ -69,17 +69,17 @@ def test_exit_code_is_0_only_while_nothing_needs_a_person(tmp_path: Path, alertm
             servers = json.loads(invoke(*status, "--json", code=1).stdout)["servers"]
             pending = [one["pending_restart"] for one in servers if one["pending_restart"]]
             assert pending == [["remoting.connections_max"]]
-            invoke(*status, "--wait", "servers", code=0)
+            invoke(*status, "--wait-for", "servers", code=0)
             config.write_text(before)
 
         master = ready["brokers"][0]
         os.kill(master["pid"], signal.SIGKILL)
         assert up.process_event()["event"] == "died"
-        found = json.loads(invoke(*status, "--wait", "writable", "--json", code=0).stdout)
+        found = json.loads(invoke(*status, "--wait-for", "writable", "--json", code=0).stdout)
         assert [one["address"] for one in found["servers"] if not one["is_up"]] == [
             master["address"]
         ]
         last_line = invoke(*status, code=1).stdout.splitlines()[-1]
         assert last_line == "next: on 127.0.0.1: sudo broker-trio doctor --host"
-        assert "not reached in 1 s" in invoke(*status, "--wait", "--within", "1", code=1).stderr
+        assert "not reached in 1 s" in invoke(*status, "--wait-for", "--within", "1", code=1).stderr
     assert "no nameserver responded" in invoke(*status, code=4).stderr

@@ -122,7 +122,7 @@ def type_option(param: click.Parameter, text: str) -> Any:
 
 
 def suggest_option_unit(place: str, param: click.Parameter) -> str | None:
-    if place in NO_AMOUNTS or isinstance(param.type, When):
+    if place in NO_AMOUNTS or isinstance(param.type, When | click.Choice):
         return None
     unit = suggest_unit(param.name) or suggest_unit(param.opts[-1].strip("-").replace("-", "_"))
     assert unit or not isinstance(param.type, click.types.FloatParamType), f"{place} has no unit"
