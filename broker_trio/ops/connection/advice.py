@@ -92,11 +92,13 @@ async def no_route(
 
 
 async def _list_absent_brokers(cluster: Cluster, topic: str) -> list[str]:
-    """The brokers that had a topic without a route, if the nameservers remember any."""
-    try:
-        await cluster.nameservers.route(topic)
-    except ClientError as error:
-        return list(error.absent_queues) if isinstance(error, NoRoute) else []
+    """The brokers that had a topic without a route, and of which no replica is registered."""
+    with suppress(ClientError):  # This addition must not hide the error that it is for.
+        registered = (await cluster.nameservers.cluster_info()).broker_addr_table
+        try:
+            await cluster.nameservers.route(topic)
+        except NoRoute as error:
+            return [name for name in error.absent_queues if name not in registered]
     return []
 
 
