@@ -21,9 +21,13 @@ RUNBOOKS: Final[list[Path]] = sorted(
 )
 """The runbooks of the alerts."""
 DONE, FAILED, SHOWN_ONLY = 0, 1, 3
-FINDS_FAULTS: Final = (["doctor"], ["verify"], ["client", "consumers"], ["cluster", "nameservers"])
-"""`doctor` and `verify` exit with 1 when they found something wrong, the others when nobody is
-online: that is their answer."""
+FINDS_FAULTS: Final = (
+    ["doctor"], ["verify"], ["pair", "status"], ["group", "why"], ["cluster", "nameservers"],
+    ["client", "consumers"],
+)  # fmt: skip
+"""These exit with 1 if they find something wrong, or nobody online: that is their answer."""
+PARTIAL: Final = "the answer is incomplete"
+"""Any command exits with 1 after this if a fault hides a broker from it."""
 SUBSTITUTIONS: Final = {
     ":10911": "a broker's port",
     ":9876": "a nameserver's port",
@@ -90,7 +94,7 @@ def run(running: Monitored, command: str) -> CommandOutput:
         return run_with_given_up(running, command)
     done = running.run(*words)
     finds = any(words[: len(one)] == one for one in FINDS_FAULTS)
-    allowed = {DONE, SHOWN_ONLY} | ({FAILED} if finds else set())
+    allowed = {DONE, SHOWN_ONLY} | ({FAILED} if finds or PARTIAL in done.stderr else set())
     return judge_output(command, done, frozenset(allowed))
 
 
