@@ -42,6 +42,8 @@ PAGES = {
 }  # fmt: skip
 PARTIAL = {
     ("group", "/clients"),  # producers need a right on the cluster
+    ("messages", "/message?id={offset_id}"),  # its story needs rights on the groups
+    ("messages", "/message?id=U17&topic=orders"),
     ("dead-letters", "/message?id={dead_id}"),  # its story needs rights on its first topic
 }
 

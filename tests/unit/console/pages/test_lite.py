@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 import trio
 
-from broker_trio.client.errors import BrokerRefused, NotAllowed
+from broker_trio.client.errors import BatchFailed, BrokerRefused, NotAllowed
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.diagnosis.facts import GroupFacts, LiteFacts, LiteSample
@@ -385,8 +385,9 @@ async def test_no_tool_sends_to_a_parent_without_a_lite_topic(rocketmq, mq, web)
     cause = "is a parent of lite topics"
     with pytest.raises(BrokerRefused, match=cause):
         await mq.send("chats", "x")
-    with pytest.raises(BrokerRefused, match=cause):
+    with pytest.raises(BatchFailed, match=cause) as failed:
         await mq.send_batch("chats", ["x", "y"])
+    assert isinstance(failed.value.cause, BrokerRefused)
     assert cause in (await command_at(rocketmq, "message", "send", "chats", "x", code=1)).stderr
     assert cause in (await web.confirm(await web.plan("send", topic="chats", body="x"))).text
     assert (await mq.admin.topics.state("chats")).messages == 0

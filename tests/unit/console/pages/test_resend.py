@@ -61,7 +61,7 @@ async def test_story_links_to_a_plan_that_reaches_only_its_group(web, cluster, r
     assert "/actions/resend?group=billing&id=U17&topic=orders" in story.all(r'href="([^"]*)"')
     plan = await web.plan("resend", group="billing", id="U17", topic="orders")
     text = (await typed(plan, code=3)).stderr.splitlines()[0].partition("nothing done yet: ")[2]
-    assert text.endswith("Its state in this group now: consumed")
+    assert text.endswith("Its state in this group now: passed"), "committed, but never pulled"
     assert f"Nothing is done yet. {text} The same" in plan.text
     await typed(plan, "--dry-run", "--yes")
     assert await count_retries(rocketmq) == [0, 0]
