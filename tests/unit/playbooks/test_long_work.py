@@ -74,7 +74,7 @@ def copying_pair(tmp_path):
         nameserver = start("nameserver", f'listen = "127.0.0.1:0"\n{NAMESERVER}')["address"]
         first = free_block(BROKER_OFFSETS, (), random.SystemRandom())
         second = free_block(BROKER_OFFSETS, range(first - 2, first + 3), random.SystemRandom())
-        master = BROKER.replace('mode = "sync"', 'mode = "async"')
+        master = f'{BROKER}mode = "async"\n'
         slave = master.replace("replica_id = 1", "replica_id = 2").replace("a-1", "a-2")
         slave = slave.replace('role = "master"', 'role = "slave"')
         start_replica(master, first, second)
