@@ -281,10 +281,11 @@ def test_a_taken_port_is_a_clear_error(run, workers):
     assert f"--http 127.0.0.1:{port}: Address already in use" in worker.output
 
 
-def test_the_account_of_the_command_line_is_used_and_its_refusal_is_an_error(run):
+def test_the_account_of_the_command_line_is_used_and_its_refusal_is_an_error(run, name):
     accounts = [{"name": "shop", "secret": "only-in-tests", "type": "Super"}]
     workers = []
     with open_threaded(Options(accounts=accounts)) as secured:
+        secured.create_topic(name)
         for secret in ("only-in-tests", "another-one"):
             (run.directory / secret).touch(0o600)
             (run.directory / secret).write_text(secret)
