@@ -15,10 +15,11 @@ from tests.waiting import wait_for
 pytestmark = pytest.mark.slow
 
 TASKS = """
-import asyncio, os, time
+import asyncio, logging, os, time
 from taskiq import SmartRetryMiddleware
 from broker_trio.taskiq import RocketMQBroker
 
+logging.basicConfig(level="INFO")  # Taskiq does not, in a process from a fork server
 broker = RocketMQBroker(os.environ["BROKER_TRIO_NAMESERVER"], topic="jobs", drain_s=1)
 broker.add_middlewares(SmartRetryMiddleware(default_delay=0.5))
 
