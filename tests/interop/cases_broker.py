@@ -33,6 +33,11 @@ def commit(side: Side, group: str, topic: str, offset: int) -> Any:
     return side.broker.ask(Code.UPDATE_CONSUMER_OFFSET, fields)
 
 
+def pull_tag(side: Side, tag: str) -> Any:
+    """Pull in a group of its own: ours sends a later pull back to the tags that it has missed."""
+    return pull(side, side.filled, 0, subscription=tag, consumerGroup=f"{tag}-{side.mark}")
+
+
 def committed(side: Side) -> Any:
     assert commit(side, side.group, side.filled, 7).code == 0
     return offset_of(side, side.group, side.filled)
@@ -232,13 +237,8 @@ SENDS: Final = [
 PULLS: Final = [
     Case("pull, found", lambda s: pull(s, s.filled, 0), "messages", remark=True),
     Case("pull, two", lambda s: pull(s, s.filled, 3, maxMsgNums=2), "messages", remark=True),
-    Case(
-        "pull, one tag of two",
-        lambda s: pull(s, s.filled, 0, subscription="TagA"),
-        "messages",
-        remark=True,
-    ),
-    Case("pull, none matches", lambda s: pull(s, s.filled, 0, subscription="No"), remark=True),
+    Case("pull, one tag of two", lambda s: pull_tag(s, "TagA"), "messages", remark=True),
+    Case("pull, none matches", lambda s: pull_tag(s, "No"), remark=True),
     Case("pull, below the first", lambda s: pull(s, s.filled, -1), remark=True),
     Case("pull, at the end", lambda s: pull(s, s.filled, MESSAGES), remark=True),
     Case("pull, one past the end", lambda s: pull(s, s.filled, MESSAGES + 1), remark=True),
