@@ -333,6 +333,9 @@ def prometheus(
 def answers(url: str) -> bool:
     try:
         urllib.request.urlopen(url, timeout=5).close()
+    except urllib.error.HTTPError as error:
+        error.close()
+        return False
     except OSError:
         return False
     return True
