@@ -124,7 +124,8 @@ def test_apaches_broker_at_our_nameserver(tool, tmp_path, topic):
         tool.ask(site, "mqadmin", "createUser", "-c", CLUSTER, "-u", "viewer", "-p", SECRET)
         with client_of(site, "viewer") as mq, pytest.raises(NotAllowed, match="has no permission"):
             mq.send(topic, "without the right")
-        assert site.gaps() == []
+        reported = site.json("account", "gaps", code=1)  # Apache does not know our administrator.
+        assert (reported["gaps"], list(reported["problems"])) == ([], [broker.address])
 
 
 @pytest.mark.slow
