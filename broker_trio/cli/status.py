@@ -14,6 +14,7 @@ from broker_trio.cli.common.watch import Watch, WatchOptions, show, watch_comman
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import STATUS_S_MAX
 from broker_trio.model.parse.quantities import Quantity
+from broker_trio.model.parse.text_files import decode_text
 from broker_trio.ops.connection.advice import no_nameserver
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
@@ -113,8 +114,8 @@ def status(
 
 def _read_expected(file: IO[bytes]) -> tuple[ExpectedServer, ...]:
     try:
-        return msgspec.json.decode(file.read(), type=tuple[ExpectedServer, ...])
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        return msgspec.json.decode(decode_text(file.read()), type=tuple[ExpectedServer, ...])
+    except (msgspec.DecodeError, ValueError) as error:
         raise click.BadParameter(str(error), param_hint="--expect") from error
 
 

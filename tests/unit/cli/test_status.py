@@ -83,3 +83,9 @@ def test_exit_code_is_0_only_while_nothing_needs_a_person(tmp_path: Path, alertm
         assert last_line == "next: on 127.0.0.1: sudo broker-trio doctor --host"
         assert "not reached in 1 s" in invoke(*status, "--wait-for", "--within", "1", code=1).stderr
     assert "no nameserver responded" in invoke(*status, code=4).stderr
+
+
+def test_expected_servers_in_utf_16_are_refused_with_the_remedy(tmp_path):
+    (tmp_path / "servers.json").write_text("[]", encoding="utf-16")
+    refusal = invoke("status", "--expect", str(tmp_path / "servers.json"), code=2).stderr
+    assert "save it as UTF-8" in refusal
