@@ -24,11 +24,15 @@ FIRST_SEGMENT = "/var/lib/broker-trio/broker-a-{}/commitlog/" + "0" * 20
 
 @pytest.fixture(scope="module")
 def fleet(lab_can_run: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Small]:
-    """Its first segment is 200 hours old, and has a message that the group has not consumed."""
+    """Its first segment is 200 hours old, and has a message that the group has not consumed.
+
+    Age deletes unread messages only with `broker_disk_full: delete`.
+    """
     with booted("retention", HostCounts(pairs=1, nameservers=1)) as lab:
         small = Small(lab, installed().bundle, Path(tmp_path_factory.mktemp("retention")))
         small.variables["topics"] = [{"name": KEPT, "queues": 1}]
         small.variables["broker_settings"] = {"store": STORE}
+        small.variables["broker_disk_full"] = "delete"
         small.play("site")
         small.wait_until_healthy()
         small.program("produce", KEPT, text=f"{'x' * 1_000}\n" * 600)
@@ -90,7 +94,15 @@ def test_guard_stops_a_shorter_retention_until_its_count_is_confirmed(fleet: Sma
 
     confirmed = fleet.play("site", broker_max_unread=unread)
     assert in_force(fleet, "fileReservedTime") == ["48", "48"]
-    assert "refuses sends (broker_disk_full: refuse)" in confirmed.output
+    assert "DELETES unread messages (broker_disk_full: delete)" in confirmed.output
+
+
+def test_shorter_retention_needs_no_consent_where_unread_messages_are_kept(fleet: Small) -> None:
+    del fleet.variables["broker_disk_full"]
+    fleet.variables["broker_settings"]["store"]["retention_hours"] = "1d"
+    play = fleet.play("site")
+    assert in_force(fleet, "fileReservedTime") == ["24", "24"]
+    assert "refuses sends (broker_disk_full: refuse)" in play.output
 
 
 def test_guard_does_not_start_a_stopped_broker_with_stricter_settings(fleet: Small) -> None:
