@@ -25,7 +25,7 @@ def has_messages(small: Small, broker: str) -> bool:
 
 def list_missing_brokers(small: Small) -> list[list[str] | None]:
     """What each nameserver lacks, or None for one that does not respond."""
-    rows = json.loads(small.program("cluster", "nameservers", "--json"))["nameservers"]
+    rows = json.loads(small.program("cluster", "nameservers", "--json", code=None))["nameservers"]
     return [row.get("missing") for row in rows]
 
 
