@@ -35,6 +35,7 @@ def fleet(lab_can_run: None, tmp_path_factory: pytest.TempPathFactory) -> Iterat
         small.variables["broker_disk_full"] = "delete"
         small.play("site")
         small.wait_until_healthy()
+        small.program("group", "create", "newcomer")  # It waits for all that is sent from now on.
         small.program("produce", KEPT, text=f"{'x' * 1_000}\n" * 600)
         small.program("consume", KEPT, "--group", GROUP, "--from-first", "--count", "1")
         yield small
@@ -77,13 +78,12 @@ def test_retention_changes_without_a_restart_and_never_deletes_unasked(fleet: Sm
 
 
 def test_guard_stops_a_shorter_retention_until_its_count_is_confirmed(fleet: Small) -> None:
-    fleet.program("group", "create", "newcomer")
     fleet.variables["broker_settings"]["store"]["retention_hours"] = "2d"
     refused = fleet.play("site", good=False)
     assert f"of {KEPT}, of which {GROUP} has not consumed " in refused.output, refused.output[
         -3000:
     ]
-    assert "may want the stored messages: newcomer" in refused.output
+    assert "newcomer has not consumed " in refused.output
     unread = max(map(int, re.findall(r"-e broker_max_unread=(\d+)", refused.output)))
     too_few = fleet.play("brokers", good=False, broker_max_unread=unread - 1)
     assert "does not cover that" in too_few.output
