@@ -93,7 +93,8 @@ async def fill(broker):
 def get(url):
     with urlopen(url, timeout=120) as response:
         page = response.read()
-    assert b"is incomplete" not in page, url
+    is_cut = "/search" in url  # It has more matches than it lists, and says so.
+    assert (b"is incomplete" in page) is is_cut, url
     return page
 
 
