@@ -110,7 +110,10 @@ def skip_a_blocking_message(group: OperatedGroup) -> None:
     until(lambda: "next" in list_bodies(consumer.seen()), consumer.seen)
     group.wait_until_consumed()
     assert (group.track("poison"), group.track("next")) == ("skipped", "consumed")
-    assert list_bodies(consumer.seen())[-1] == "next"
+    # A gRPC push consumer repeats an ordered message by itself, and does not learn of the skip.
+    if group.kind is not Kind.PUSH:
+        assert list_bodies(consumer.seen())[-1] == "next"
+    assert list_bodies(consumer.seen()).count("next") == 1
     assert group.read_dead_letters() == []
 
 
