@@ -73,7 +73,7 @@ TOOLCHAINS: Final[Mapping[Need, Sequence[Toolchain]]] = {
     ),
     Need.RUST: (Toolchain(("cargo", "--version"), "1.100", "rust"),),
 }
-"""The oldest versions that build the tests' clients. Debian 12's are older."""
+"""The versions that CI requires at least, for the tests' clients. Debian 12's are older."""
 
 
 class Missing(Exception):
@@ -175,8 +175,8 @@ def provide(needs: Iterable[Need]) -> None:
         from_conda_forge("actionlint", TOOLS / "actionlint")
     if Need.S3 in needed and shutil.which("weed") is None:
         from_conda_forge(SEAWEEDFS, TOOLS / "seaweedfs")
-    for need in sorted(needed & TOOLCHAINS.keys(), key=str):
-        for toolchain in TOOLCHAINS[need]:
+    for need in needed:
+        for toolchain in TOOLCHAINS.get(need, ()):
             provide_toolchain(toolchain)
     if Need.CLIENTS in needed:
         run("tests/peers/peers", "setup")
