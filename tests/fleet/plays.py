@@ -110,6 +110,7 @@ class Fleet:
         self.controller = installed()
         self.variables: dict[str, Any] = {"topics": [{"name": TOPIC, "queues": 4}]}
         self.host_variables: dict[str, dict[str, Any]] = {}  # by host: a mistake, or a spare's task
+        self.replacements: dict[str, str] = {}  # by lost host, the spare that has its place
         self._number = 0
         self.ca_file = directory / "inventory/tls/ca.pem"
         self.login: list[str] = []  # the options with which clients sign in
@@ -140,13 +141,24 @@ class Fleet:
         files = self.directory.glob("inventory/group_vars/all/vault*.yml")
         return {name: text for f in files for name, text in yaml.safe_load(f.read_text()).items()}
 
+    def hosts_file(self) -> dict[str, Any]:
+        """The lab's hosts.yml, with each replacement in its lost host's groups and `broker_id`."""
+        tree: dict[str, Any] = yaml.safe_load((self.lab.directory / "hosts.yml").read_text())
+        groups = tree["all"]["children"]
+        for lost, spare in self.replacements.items():
+            address = groups["spares"]["hosts"].pop(spare)
+            for group in groups.values():
+                if lost in group["hosts"]:
+                    group["hosts"][spare] = group["hosts"].pop(lost) | address
+        return tree
+
     def inventory(self) -> Path:
         """hosts.yml of the lab as it is now, with inventory/lab's variables and the test's."""
         path = self.directory / "inventory"
         shutil.copy(ROOT / "inventory/lab/group_vars/all/main.yml", path / "group_vars/all")
         variables = yaml.safe_dump(self.variables)
         (path / "group_vars/all/with_test.yml").write_text("---\n" + variables)
-        hosts = yaml.safe_load((self.lab.directory / "hosts.yml").read_text())
+        hosts = self.hosts_file()
         hosts["all"]["vars"]["ansible_user"] = SUDO_USER
         for group in hosts["all"]["children"].values():
             for name in group["hosts"]:
@@ -213,8 +225,9 @@ class Fleet:
 
     @property
     def nameservers(self) -> str:
-        hosts = [host for host in self.lab.plan.hosts if host.group == "nameservers"]
-        return ";".join(f"{host.address}:9876" for host in hosts)
+        hosts = self.hosts_file()["all"]["children"]["nameservers"]["hosts"]
+        planned = [host for host in self.lab.plan.hosts if host.name in hosts]
+        return ";".join(f"{host.address}:9876" for host in planned)
 
     @property
     def nameserver(self) -> str:

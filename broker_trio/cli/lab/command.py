@@ -58,6 +58,9 @@ def lab() -> None:
 @lab.command()
 @click.option("-n", "hosts", type=click.IntRange(1), help="Total number of hosts, divided among the roles. Default: 8.")  # fmt: skip  # noqa: E501
 @click.option("--pairs", type=click.IntRange(0), help="Pairs of broker hosts.")
+@click.option(
+    "--nodes", type=click.IntRange(0), help="Hosts with a nameserver and a replica of broker-a."
+)
 @click.option("--nameservers", type=click.IntRange(0), help="Nameserver hosts.")
 @click.option(
     "--monitors", type=click.IntRange(0), help="Hosts for Prometheus and other monitoring."

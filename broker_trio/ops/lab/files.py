@@ -132,7 +132,7 @@ def known_hosts(plan: LabPlan, public_keys: Mapping[str, str]) -> str:
 def inventory(plan: LabPlan, directory: str) -> dict[str, Any]:
     """The Ansible inventory: groups of hosts, and how to reach them over ssh."""
     groups = {
-        group: {"hosts": {h.name: host_vars(h) for h in plan.hosts if h.group == group}}
+        group: {"hosts": {h.name: host_vars(h) for h in plan.hosts if group in h.inventory_groups}}
         for group in GROUPS
     }
     return {

@@ -1,7 +1,8 @@
 """Plans the test hosts that `broker-trio lab` boots: names, groups, addresses, disks and mounts.
 
 `lab up` makes a `LabPlan` from its options, and machines.py saves and boots it. A host's `group` is
-its Ansible inventory group, and a pair has two hosts. Addresses are given out like this:
+its Ansible inventory group, and a pair has two hosts. A *node* is in two groups: it has a
+nameserver and a replica of broker-a. Addresses are given out like this:
 
     10.86.0.0/24, in a network namespace of the lab's own, with no way out
       .1    the controller: this machine, as the hosts see it
@@ -37,6 +38,8 @@ DISK_BYTES_MIN: Final = 64 << 20
 DATA_PATH: Final = "/var/lib/broker-trio"
 DATA_BYTES: Final = 4 << 30
 GROUPS: Final = ("nameservers", "brokers", "monitors", "spares")
+NODES: Final = "nodes"  # no group of the inventory: its hosts are nameservers and brokers
+NODES_MAX: Final = 3  # the replicas of one broker
 LAB_NAME: Final = re.compile(r"[a-z][a-z0-9-]{0,29}")
 HOST_NAME: Final = re.compile(r"[a-z][a-z0-9-]*[a-z0-9]|[a-z]")
 PATH: Final = re.compile(r"(/[A-Za-z0-9._-]+)+")
@@ -76,6 +79,10 @@ class Host(msgspec.Struct, frozen=True):
     system: str = SYSTEM
 
     @property
+    def inventory_groups(self) -> tuple[str, ...]:
+        return ("nameservers", "brokers") if self.group == NODES else (self.group,)
+
+    @property
     def address(self) -> str:
         return f"{NETWORK}{FIRST_HOST + self.number}"
 
@@ -107,10 +114,11 @@ class HostCounts(msgspec.Struct, frozen=True):
     nameservers: int = 0
     monitors: int = 0
     spares: int = 0
+    nodes: int = 0
 
     @property
     def hosts(self) -> int:
-        return self.pairs * 2 + self.nameservers + self.monitors + self.spares
+        return self.pairs * 2 + self.nameservers + self.monitors + self.spares + self.nodes
 
 
 def counts_of(hosts: int) -> HostCounts:
@@ -137,10 +145,14 @@ def make_plan(
     check_lab_name(lab)
     if not 1 <= counts.hosts <= HOSTS_MAX:
         raise LabError(f"a lab has 1 to {HOSTS_MAX} hosts, not {counts.hosts}")
+    if counts.nodes > NODES_MAX:
+        raise LabError(f"a lab has at most {NODES_MAX} nodes, not {counts.nodes}")
     check_sizes(disk, volumes)
     check_paths([*(volume.path for volume in volumes), *(mount.path for mount in mounts)])
-    named = [(f"ns{n}", "nameservers", "", 0) for n in range(1, counts.nameservers + 1)]
-    for pair in map(pair_letter, range(counts.pairs)):
+    named = [(f"node{n + 1}", NODES, "broker-a", n) for n in range(counts.nodes)]
+    named += [(f"ns{n}", "nameservers", "", 0) for n in range(1, counts.nameservers + 1)]
+    first_pair = 1 if counts.nodes else 0
+    for pair in map(pair_letter, range(first_pair, first_pair + counts.pairs)):
         named += [(f"broker-{pair}{n}", "brokers", f"broker-{pair}", n) for n in (0, 1)]
     named += [(f"monitor{n}", "monitors", "", 0) for n in range(1, counts.monitors + 1)]
     named += [(f"spare{n}", "spares", "", 0) for n in range(1, counts.spares + 1)]

@@ -52,6 +52,19 @@ def test_any_number_of_hosts_is_shared_out(hosts: int) -> None:
     assert all(len(host.link) <= 15 for host in plan.hosts)
 
 
+def test_each_node_is_a_nameserver_and_a_replica_of_one_broker() -> None:
+    plan = make_plan("lab", HostCounts(nodes=3, pairs=1, monitors=1))
+    groups = files.inventory(plan, "/lab")["all"]["children"]
+    assert list(groups["nameservers"]["hosts"]) == ["node1", "node2", "node3"]
+    brokers = groups["brokers"]["hosts"]
+    assert {name: (one["broker_name"], one["broker_id"]) for name, one in brokers.items()} == {
+        "node1": ("broker-a", 0), "node2": ("broker-a", 1), "node3": ("broker-a", 2),
+        "broker-b0": ("broker-b", 0), "broker-b1": ("broker-b", 1),
+    }  # fmt: skip
+    with pytest.raises(LabError, match="at most 3 nodes, not 4"):
+        make_plan("lab", HostCounts(nodes=4))
+
+
 def test_a_plan_survives_its_file() -> None:
     assert msgspec.json.decode(msgspec.json.encode(PLAN), type=LabPlan) == PLAN
 
