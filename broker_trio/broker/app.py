@@ -49,7 +49,6 @@ from broker_trio.broker.metrics.timer_samples import timer_samples
 from broker_trio.broker.pair.stream.keys import PairKeys, checked
 from broker_trio.broker.pairing import Pairing
 from broker_trio.broker.registrar import Registrar
-from broker_trio.broker.tables.live_settings import ConfigFile
 from broker_trio.metrics import http
 from broker_trio.metrics.collector import Identity, MetricsCollector, Sample
 from broker_trio.metrics.exposition import Exposition
@@ -65,6 +64,7 @@ from broker_trio.remoting.dispatch import Session
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
+from broker_trio.runtime.config_file import Addresses, ConfigFile, FileFollower, FollowedList
 from broker_trio.runtime.network import is_local, resolve
 from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network, ReadFile
 from broker_trio.runtime.supervise import Service
@@ -103,7 +103,7 @@ class BrokerApp:
         tls: Tls = openssl.load,
         accounts: Sequence[Account] = (),
         resolve: Callable[[str], str] = resolve,
-        config_file: ConfigFile | None = None,
+        config_file: ConfigFile[BrokerConfig] | None = None,
     ) -> None:
         """`pair_key` is a key that never changes, in place of the files of `[replication]`."""
         problems = check(config)
@@ -141,7 +141,15 @@ class BrokerApp:
         self._network = self.tls
         self._entropy = entropy
         self._config = config
-        self._config_file = config_file
+        self.follower = FileFollower(
+            config_file,
+            nameservers=FollowedList(
+                lambda wanted: wanted.nameservers,
+                lambda: config.nameservers,
+                self._take_nameservers,
+            ),
+            peers=FollowedList(_list_peers, lambda: _list_peers(config), self._take_peers),
+        )
         self._process_id = process_id
         self._resolve = resolve
         self._server: RemotingServer | None = None
@@ -192,6 +200,7 @@ class BrokerApp:
             registering = await nursery.start(_run_in_own_scope, parts.registrar.run)
             if parts.pairing is not None:
                 nursery.start_soon(self._follow_pair_address, parts.pairing, parts.registrar)
+            self.follower.start(nursery)
             await self._open_http(nursery)
             self._not_ready = ""
             self._log_ready()
@@ -211,6 +220,14 @@ class BrokerApp:
             registering.cancel()
             await self._stop(parts, file_scrub)
             nursery.cancel_scope.cancel()
+
+    def _take_nameservers(self, nameservers: Addresses) -> str:
+        """See `FollowedList.take`."""
+        return "a broker takes it only at its start"
+
+    def _take_peers(self, peers: Addresses) -> str:
+        """See `FollowedList.take`."""
+        return "a broker takes it only at its start"
 
     async def _follow_pair_address(self, pairing: Pairing, registrar: Registrar) -> None:
         """Register the pair's load balancer address or floating address while that works."""
@@ -251,6 +268,7 @@ class BrokerApp:
             self.access.admits,
             tls=self.tls,
             hides_reasons=config.auth.mode == "enforcing",
+            report_file=self.follower.report,
             check_master=self.check_master,
             is_balancer=config.balancer.is_source,
         )
@@ -287,7 +305,7 @@ class BrokerApp:
             client,
             self.tls.expiries,
             access=self.access,
-            config_file=self._config_file,
+            follower=self.follower,
         )
         self.parts = parts
         self._work.attach_role(parts.role)
@@ -567,6 +585,10 @@ class BrokerApp:
         )
         if config.allow_insecure_listen:
             log.warning("broker.insecure", address=self.address, setting="allow_insecure_listen")
+
+
+def _list_peers(config: BrokerConfig) -> Addresses:
+    return config.replication.peers if config.replication.is_on else ()
 
 
 async def _run_in_own_scope(

@@ -74,7 +74,6 @@ from broker_trio.broker.produce.retry_placement import RetryPlacement
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.produce.send_back import SendBackHandler
 from broker_trio.broker.store_user import BrokerStoreUser
-from broker_trio.broker.tables.live_settings import ConfigFile
 from broker_trio.broker.timers.intake import TimerIntake
 from broker_trio.broker.timers.listing import TimerListing
 from broker_trio.broker.timers.recalls import Recalls
@@ -83,6 +82,7 @@ from broker_trio.broker.transactions.writer import TransactionWriter
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Route, Session
+from broker_trio.runtime.config_file import FileFollower
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
 from broker_trio.store.store import Store
@@ -110,10 +110,12 @@ class BrokerParts(BrokerCore):
         tls_expiries: Callable[[], dict[str, int]],
         *,
         access: AccessControl | None,
-        config_file: ConfigFile | None = None,
+        follower: FileFollower[BrokerConfig] | None = None,
     ) -> None:
         """Without `access`, no request is checked for rights: only tests pass None."""
+        config_file = None if follower is None else follower.file
         super().__init__(clock, disk, entropy, config, address, store, client, config_file)
+        self._follower = follower
         self._tls_expiries = tls_expiries
         self.access = access
         self.pairing: Pairing | None = None
@@ -463,7 +465,7 @@ class BrokerParts(BrokerCore):
                 groups=groups,
                 offsets=offsets,
                 backups=self.backup_ends,
-                config_file=self.live.source,
+                follower=self._follower,
             ),
             QueueAdmin(store, clock, topics, offsets, sessions, self.identity),
             OverviewAdmin(

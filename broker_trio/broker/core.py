@@ -46,7 +46,7 @@ from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.catalogue import TABLES, TableSaving
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.holders import LateTable, TableHolder, WholeTable
-from broker_trio.broker.tables.live_settings import ConfigFile, LiveSettings
+from broker_trio.broker.tables.live_settings import LiveSettings
 from broker_trio.broker.tables.lock_holders import LockHolders
 from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.saving import ChangeSaver
@@ -56,6 +56,7 @@ from broker_trio.broker.timers.service import TimerService
 from broker_trio.model.addresses import neighbour
 from broker_trio.model.hosts import decode_host
 from broker_trio.remoting.client import RemotingClient
+from broker_trio.runtime.config_file import ConfigFile
 from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.store.store import Store
@@ -76,7 +77,7 @@ class BrokerCore:
         address: str,
         store: Store,
         client: RemotingClient,
-        config_file: ConfigFile | None,
+        config_file: ConfigFile[BrokerConfig] | None,
     ) -> None:
         self.store = store
         self._client = client
@@ -109,7 +110,11 @@ class BrokerCore:
         return self._add_table(holder)
 
     def _build_tables(
-        self, clock: Clock, disk: Disk, config: BrokerConfig, config_file: ConfigFile | None
+        self,
+        clock: Clock,
+        disk: Disk,
+        config: BrokerConfig,
+        config_file: ConfigFile[BrokerConfig] | None,
     ) -> None:
         self.settings = Settings(
             auto_create_topic_enable=config.topics.auto_create_topic_enable,

@@ -1,10 +1,11 @@
-"""Serves a server's HTTP pages, /metrics, /livez and /readyz.
+"""Serves a server's HTTP pages, /metrics, /livez, /readyz and /configz.
 
     GET /          these paths
     GET /livez     200 while the event loop runs
     GET /readyz    200 when the server serves, else 503; JSON either way:
                    {"ready": false, "reasons": ["recovering the store"],
                     "progress": {"recovery": 0.42}}
+    GET /configz   JSON on how the process compares with its settings file: a `FileReport`
     GET /master    of a broker: 200 while it may acknowledge sends as the master, else 503
     GET /metrics   Prometheus' text format
 
@@ -32,6 +33,7 @@ from broker_trio.remoting.http.connection import (
 )
 from broker_trio.remoting.http.listener import HttpServer
 from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.config_file import FileReport
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.runtime.seams import Listener, Network
 
@@ -62,7 +64,7 @@ class Observed(NamedTuple):
 
     `admits` checks a scraper's account. Its arguments are the user (empty for none), the secret,
     the peer's address, and whether the peer uses TLS. With `hides_reasons`, /readyz gives its
-    reasons only to clients that sign in.
+    reasons, and /configz its page, only to clients that sign in.
 
     Only brokers set the last two fields. `check_master` takes the peer's address and decides the
     status of /master. `is_balancer` is passed to `HttpServer`.
@@ -73,6 +75,7 @@ class Observed(NamedTuple):
     admits: Callable[[str, str, str, bool], bool] = lambda *_: True
     tls: TlsNetwork | None = None
     hides_reasons: bool = False
+    report_file: Callable[[], FileReport] | None = None
     check_master: Callable[[str], bool] | None = None
     is_balancer: Callable[[str], bool] | None = None
 
@@ -104,6 +107,8 @@ class _ProbePages:
             "/readyz": self._readyz,
             "/metrics": self._metrics,
         }
+        if self._observed.report_file is not None:
+            pages["/configz"] = self._configz
         if self._observed.check_master is not None:
             pages["/master"] = self._master
         return pages
@@ -133,6 +138,15 @@ class _ProbePages:
             readiness = Readiness(readiness.ready)
         status = 200 if readiness.ready else 503
         return response_of(status, [readiness.to_json()], {"content-type": "application/json"})
+
+    async def _configz(self, request: HttpRequest) -> HttpResponse:
+        assert self._observed.report_file is not None, "only then is there this page"
+        if self._needs_tls(request):
+            return self._refuse_plaintext(request)
+        if not await self._sees_reasons(request):
+            return text_response(401, "not allowed\n", CHALLENGE)
+        page = msgspec.json.encode(self._observed.report_file()) + b"\n"
+        return response_of(200, [page], {"content-type": "application/json"})
 
     async def _metrics(self, request: HttpRequest) -> HttpResponse:
         if self._needs_tls(request):

@@ -24,7 +24,7 @@ from broker_trio.model.access.account import Account
 from broker_trio.model.errors import ConfigError
 from broker_trio.namesrv.admin import AdminRequests
 from broker_trio.namesrv.config import NameserverConfig, check
-from broker_trio.namesrv.facts import FactsRequest, ListPending
+from broker_trio.namesrv.facts import FactsRequest
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.metrics import NameserverSource
@@ -41,6 +41,7 @@ from broker_trio.remoting.dispatch import Dispatcher, Session
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
+from broker_trio.runtime.config_file import Addresses, ConfigFile, FileFollower, FollowedList
 from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Network, ReadFile
 from broker_trio.runtime.tls import openssl
@@ -71,7 +72,7 @@ class NameserverApp:
         read_file: ReadFile = host.read_file,
         tls: Tls = openssl.load,
         accounts: Sequence[Account] = (),
-        list_pending: ListPending | None = None,
+        config_file: ConfigFile[NameserverConfig] | None = None,
     ) -> None:
         if problems := check(config):
             raise ConfigError("\n".join(problems))
@@ -98,6 +99,14 @@ class NameserverApp:
             server=self,
         )
         self._accounts = accounts
+        self.follower = FileFollower(
+            config_file,
+            nameservers=FollowedList(
+                lambda wanted: wanted.witness.others,
+                lambda: config.witness.others,
+                self._take_others,
+            ),
+        )
         self.turns = Turns()
         brokers = BrokerRequests(clock, self.table, self.kv, self.hot, self.stats, self.turns)
         not_ready_s = config.routes.not_ready_s
@@ -109,7 +118,7 @@ class NameserverApp:
         )
         proxies = ProxyList(clock)
         facts = FactsRequest(
-            clock, disk, self.table, self.stats, proxies, config, self.tls, list_pending
+            clock, disk, self.table, self.stats, proxies, config, self.tls, self.follower
         )
         self._probes = ReplicaProbes(network, clock)
         self.epoch_service = EpochService(clock, disk, config.witness, self.table, self._probes)
@@ -168,6 +177,7 @@ class NameserverApp:
             services.start_soon(self._expire)
             services.start_soon(self._key_queue_file.run)
             services.start_soon(self.tls.watch, self._clock)
+            self.follower.start(services)
             async with trio.open_nursery() as serving:
                 self.address = await serving.start(self.server.serve, self._config.listen)
                 if self._config.http.address:
@@ -177,6 +187,7 @@ class NameserverApp:
                         self.access.admits,
                         tls=self.tls,
                         hides_reasons=self._config.auth.mode == "enforcing",
+                        report_file=self.follower.report,
                     )
                     address = self._config.http.address
                     self.http_address = await services.start(http.serve, observed, address)
@@ -191,6 +202,10 @@ class NameserverApp:
             services.cancel_scope.cancel()
         await self._key_queue_file.save()
         log.info("nameserver.stopped", address=self.address)
+
+    def _take_others(self, others: Addresses) -> str:
+        """See `FollowedList.take`."""
+        return "a nameserver takes it only at its start"
 
     def list_clients(self) -> list[tuple[Session, str]]:
         """List the connections for `ReportedServer`. Clients send no id to a nameserver."""

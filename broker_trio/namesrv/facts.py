@@ -5,7 +5,6 @@ For `status` it adds the brokers that have left, and the settings that wait for 
 Two nameservers whose fingerprints differ do not have the same routes.
 """
 
-from collections.abc import Callable
 from typing import Any, final
 
 from broker_trio.model.codes import RequestCode
@@ -16,12 +15,10 @@ from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.remoting.host_facts import facts_response
 from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.config_file import FileFollower
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.facts import HostFacts
-
-ListPending = Callable[[], list[str] | None]
-"""Returns the settings in which the file differs from the process; None if it cannot be read."""
 
 
 @final
@@ -37,9 +34,9 @@ class FactsRequest:
         proxies: ProxyList,
         config: NameserverConfig,
         tls: TlsNetwork,
-        list_pending: ListPending | None,
+        follower: FileFollower[NameserverConfig],
     ) -> None:
-        self._list_pending = list_pending
+        self._follower = follower
         self._tls = tls
         self._clock = clock
         self._disk = disk
@@ -65,7 +62,6 @@ class FactsRequest:
             unknown_topics=self._stats.unknown_topics(self._clock.monotonic()),
             proxies=self._proxies.views(),
             tls_expiries_s=self._tls.expiries(),
-            pending_restart=None if self._list_pending is None else self._list_pending(),
             departed=self._table.last_addresses.list_departed(self._table.brokers),
         )
-        return facts_response(request, facts, self._clock, self._disk)
+        return facts_response(request, facts, self._clock, self._disk, self._follower)

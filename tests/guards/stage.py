@@ -17,13 +17,13 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio.broker.assembly import BrokerParts
-from broker_trio.broker.config import BrokerConfig, ReplicationSection
-from broker_trio.broker.tables.live_settings import ConfigFile
+from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
 from broker_trio.client.admin.admin import Admin
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.names import is_system_group, is_system_topic
 from broker_trio.model.topic import TopicConfig
 from broker_trio.namesrv.config import NameserverConfig, WitnessSection
+from broker_trio.runtime.config_file import ConfigFile
 from broker_trio.testing.options import NotRunning
 from broker_trio.testing.rocketmq import RocketMQ
 from broker_trio.testing.threaded import ThreadedRocketMQ, open_threaded
@@ -145,7 +145,7 @@ async def _wait_for_replicas(admin: Admin, count: int) -> None:
 
 def write_settings(cluster: Running, name: str, text: str) -> None:
     live = cluster.rocketmq.parts(name).live
-    live.source = ConfigFile(lambda: text, {}, live.config)
+    live.source = ConfigFile(text.encode, {}, live.config, check)
 
 
 async def add_segment(cluster: Running) -> None:

@@ -21,16 +21,14 @@ from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.groups import BrokerGroups
-from broker_trio.broker.tables.live_settings import ConfigFile
-from broker_trio.broker.tables.live_values import list_restart_keys
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.errors import ConfigError
 from broker_trio.model.settings.attributes import IgnoredAttribute, drop_kept, find_ignored
 from broker_trio.model.topic import DataVersion
 from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.remoting.host_facts import facts_response
+from broker_trio.runtime.config_file import FileFollower
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.runtime.slices import Slices, for_each, in_slices
 from broker_trio.store.store import Store
@@ -63,11 +61,11 @@ class FactsAdmin:
         store: Store,
         offsets: ConsumerOffsets,
         backups: BackupEnds,
-        config_file: ConfigFile | None,
+        follower: FileFollower[BrokerConfig] | None,
     ) -> None:
         self._offsets = offsets
         self._backups = backups
-        self._config_file = config_file
+        self._follower = follower
         self._store = store
         self._topics = topics
         self._groups = groups
@@ -112,15 +110,6 @@ class FactsAdmin:
             )
         return sorted(unread)[:UNREAD_MAX]
 
-    def _list_pending(self) -> list[str] | None:
-        """Return the file's settings that wait for a restart; None if it cannot be read."""
-        if self._config_file is None:
-            return None
-        try:
-            return list_restart_keys(self._config_file.started, self._config_file.load())
-        except ConfigError:
-            return None
-
     async def _judge_attributes(self) -> None:
         """Find the attributes that have no effect here, unless the tables are unchanged."""
         versions = (self._topics.data_version, self._groups.data_version)
@@ -162,11 +151,10 @@ class FactsAdmin:
             newest_stored_ms=self._store.newest_stored_ms,
             disk_limit_ratio=self._store.retention.limit_ratio,
             load=load,
-            pending_restart=self._list_pending(),
             backups_ms=self._backups.list_times(),
             unread_topics=unread,
         )
-        return facts_response(request, facts, self._clock, self._disk)
+        return facts_response(request, facts, self._clock, self._disk, self._follower)
 
     def _disagreements(self) -> dict[str, str]:
         groups = self._sessions.consumers.values()

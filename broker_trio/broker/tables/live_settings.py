@@ -14,12 +14,12 @@ holds although its master still has the earlier value.
 """
 
 from collections.abc import Callable, Mapping
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 import msgspec
 import structlog
 
-from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.tables.live_values import (
     get_value,
     read_value,
@@ -30,29 +30,13 @@ from broker_trio.broker.tables.live_values import (
 from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model.errors import ConfigError, RemoteProtocolError
 from broker_trio.model.settings.live import LIVE_KEYS, RATIO_KEYS
-from broker_trio.model.settings.load import load
+from broker_trio.runtime.config_file import ConfigFile
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
 
 PATH: Final = "broker_trio/live_settings.cbor"
 
 log = structlog.get_logger()
-
-
-class ConfigFile(NamedTuple):
-    """The file that a broker was started with, and the environment that overrides it."""
-
-    read: Callable[[], str]  # raises `OSError` or `ValueError`
-    environ: Mapping[str, str]
-    started: BrokerConfig  # the file's settings when the broker started
-
-    def load(self, text: str | None = None) -> BrokerConfig:
-        """Return the settings of the file, or of a text in its place. Raises `ConfigError`."""
-        try:
-            text = self.read() if text is None else text
-        except (OSError, ValueError) as error:
-            raise ConfigError(f"the broker cannot read its file: {error}") from error
-        return load(BrokerConfig, text, self.environ, check)
 
 
 class LiveEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -101,7 +85,11 @@ class LiveSettings:
     entry_type: Final = LiveEntry
 
     def __init__(
-        self, disk: Disk, clock: Clock, config: BrokerConfig, source: ConfigFile | None
+        self,
+        disk: Disk,
+        clock: Clock,
+        config: BrokerConfig,
+        source: ConfigFile[BrokerConfig] | None,
     ) -> None:
         self.file = MetadataFile(disk, PATH)
         self.source = source  # A broker in a test has no file.

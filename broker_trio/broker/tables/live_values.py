@@ -16,7 +16,6 @@ from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.ratios import percent_text
 from broker_trio.model.settings.apache import EQUIVALENTS
 from broker_trio.model.settings.convert import read_setting
-from broker_trio.model.settings.differences import list_differences
 from broker_trio.model.settings.live import (
     LIVE_KEYS,
     QUOTA_KEYS,
@@ -172,9 +171,3 @@ def describe_moved_limits(config: BrokerConfig, moved: Mapping[str, float]) -> s
         f"{percent_text(ratio)}: above that, {EFFECTS[key]}"
         for key, ratio in moved.items()
     )
-
-
-def list_restart_keys(started: BrokerConfig, wanted: BrokerConfig) -> list[str]:
-    """Return the keys that differ and are not live."""
-    differing = list_differences(started, wanted)
-    return [key for key in differing if key not in LIVE_KEYS]

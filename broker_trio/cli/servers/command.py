@@ -34,14 +34,13 @@ from broker_trio.cli.common import streams
 from broker_trio.cli.common.output import print_json
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.text_files import read_text
-from broker_trio.model.settings.differences import list_differences
 from broker_trio.model.settings.load import load
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.migration.broker_conf import is_broker_conf
 from broker_trio.runtime.ambient import fresh_entropy
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.disk import RealDisk
-from broker_trio.runtime.host import raise_open_files
+from broker_trio.runtime.host import raise_open_files, read_file
 from broker_trio.runtime.network import RealNetwork
 
 if TYPE_CHECKING:
@@ -50,6 +49,7 @@ if TYPE_CHECKING:
     from broker_trio.broker.config import BrokerConfig
     from broker_trio.namesrv.config import NameserverConfig
     from broker_trio.proxy.config import ProxyConfig
+    from broker_trio.runtime.config_file import ConfigFile
 
 STDIN: Final = 0
 LOGGED_CHARS_MAX: Final = 1_000  # of one value in a log line
@@ -107,6 +107,15 @@ def load_config(path: Path, kind: type[S], check: Callable[[S], list[str]]) -> S
             problem = f"{path} is a broker.conf of Apache RocketMQ"
             raise Failure(problem, shlex.join(words)) from error
         raise Failure(f"{path}: {error}") from error
+
+
+def follow_file(path: Path, started: S, check: Callable[[S], list[str]]) -> "ConfigFile[S] | None":
+    """The file for the server to follow. None for a pipe, which can be read only once."""
+    from broker_trio.runtime.config_file import ConfigFile  # noqa: PLC0415
+
+    if path.is_fifo():
+        return None
+    return ConfigFile(partial(read_file, str(path)), os.environ, started, check)
 
 
 def unused_name(path: Path) -> Path:
@@ -173,17 +182,11 @@ def nameserver(path: Path, *, check_only: bool, child: bool) -> None:
     config = configured(path, from_file, only=check_only)
     from broker_trio.namesrv.app import NameserverApp  # noqa: PLC0415
 
-    def list_pending() -> list[str] | None:
-        try:
-            wanted = load_config(path, NameserverConfig, check)
-        except Failure:
-            return None
-        # `witness.new` counts only at the very first start.
-        return [key for key in list_differences(from_file, wanted) if key != "witness.new"]
+    config_file = follow_file(path, from_file, check)
 
     def build() -> ServerApp:
         return NameserverApp(
-            RealClock(), RealDisk(config.data), RealNetwork(), config, list_pending=list_pending
+            RealClock(), RealDisk(config.data), RealNetwork(), config, config_file=config_file
         )
 
     sys.exit(
@@ -209,7 +212,6 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
     from broker_trio.broker.address.listening import shared_addresses  # noqa: PLC0415
     from broker_trio.broker.app import BrokerApp  # noqa: PLC0415
     from broker_trio.broker.forwarding.draining import LEAVE_S_MAX  # noqa: PLC0415
-    from broker_trio.broker.tables.live_settings import ConfigFile  # noqa: PLC0415
 
     def build() -> ServerApp:
         return BrokerApp(
@@ -219,7 +221,7 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
             fresh_entropy(),
             config,
             process_id=os.getpid(),
-            config_file=ConfigFile(partial(read_text, path), os.environ, from_file),
+            config_file=follow_file(path, from_file, check),
         )
 
     pair = config.replication

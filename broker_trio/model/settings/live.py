@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 
 from broker_trio.model.settings.apache import our_key
 
+# Every server takes these from its own file while it runs, and from no request.
+FOLLOWED_KEYS: Final = ("nameservers", "replication.peer", "replication.others", "witness.others")
 RETENTION_KEY: Final = "store.retention_hours"
 RATIO_KEYS: Final = (
     "store.disk_used_ratio_delete",

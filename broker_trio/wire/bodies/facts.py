@@ -87,6 +87,7 @@ class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
     disk_limit_ratio: float = 0.0  # of a broker: on a fuller disk it deletes unread messages
     load: BrokerLoad | None = None
     pending_restart: list[str] | None = None  # settings whose file differs from the process
+    waiting: str = ""  # why its file is unusable, or why a list in that file is not in force
     # of a broker: the time of the newest completed backup by kind, or 0 if that was not reported
     backups_ms: dict[str, int] | None = None
     unread_topics: list[str] | None = None  # of a broker: created by a send, and read by no group

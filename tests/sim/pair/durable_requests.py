@@ -11,8 +11,7 @@ from typing import NamedTuple
 import trio
 from msgspec.structs import replace
 
-from broker_trio.broker.config import BrokerConfig, TransactionsSection
-from broker_trio.broker.tables.live_settings import ConfigFile
+from broker_trio.broker.config import BrokerConfig, TransactionsSection, check
 from broker_trio.client.connect import Client
 from broker_trio.client.routes.calls import request
 from broker_trio.model.access.policy import PolicyEntry
@@ -22,6 +21,7 @@ from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import SysFlag
 from broker_trio.model.pair import NO_EPOCH, Epoch, EpochRecord
 from broker_trio.model.topic import TopicConfig
+from broker_trio.runtime.config_file import ConfigFile
 from broker_trio.wire.bodies import pair as pair_bodies
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.frames.command import Command, Serialize
@@ -386,7 +386,7 @@ async def put_key(secured):
 async def edit_settings_file(secured):
     """A reload then drops the live setting that was saved."""
     assert (await secured.call("a", LIVE_SETTING, signer_of(ADMIN))).code == 0
-    file = ConfigFile(lambda: "[store]\nretention_hours = 100", {}, BrokerConfig())
+    file = ConfigFile(lambda: b"[store]\nretention_hours = 100", {}, BrokerConfig(), check)
     secured.cluster.parts("a").live.source = file
 
 

@@ -13,6 +13,7 @@ from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.http import Observed, Readiness, basic_account, serve
 from broker_trio.metrics.tls_samples import tls_samples
+from broker_trio.runtime.config_file import FileReport
 from tests.simulated import simulated
 
 V1 = b"PROXY TCP4 127.0.0.1 10.9.9.9 50000 80\r\n"
@@ -29,7 +30,8 @@ async def pages(world, files, mode, **access):
     network = files.network(world.network.host("server"), "server", mode=mode)
     collector = MetricsCollector(Identity("c", "broker", "b"), [lambda: tls_samples(network, None)])
     readiness = partial(Readiness, False, ("recovering",))
-    observed = Observed(Exposition(collector), readiness, tls=network, **access)
+    report = partial(FileReport, nameservers=("ns:9876",))
+    observed = Observed(Exposition(collector), readiness, tls=network, report_file=report, **access)
     context = ssl.create_default_context(cadata=files.ca().decode())
 
     async def get(scheme, path, account="", before=()):
@@ -82,7 +84,7 @@ async def test_enforcing_serves_only_health_checks_over_plaintext(world, files):
         assert (await get("http", "/livez"))[0] == 200
         status, response = await get("http", "/readyz")
         assert (status, "recovering" in response) == (503, False)
-        for path in ("/", "/metrics"):
+        for path in ("/", "/metrics", "/configz"):
             status, response = await get("http", path)
             assert (status, response.split()[-1]) == (403, f"https://server:80{path}")
 
@@ -98,7 +100,10 @@ async def test_metrics_and_reasons_need_an_account(world, files):
 
     async with pages(world, files, "enforcing", admits=admits, hides_reasons=True) as get:
         assert "recovering" not in (await get("https", "/readyz"))[1]
+        assert (await get("https", "/configz"))[0] == 401
         assert asked == []
+        assert (await get("https", "/configz", "prometheus:wrong"))[0] == 401
+        assert "ns:9876" in (await get("https", "/configz", "prometheus:sé:cret"))[1]
         assert "recovering" not in (await get("https", "/readyz", "prometheus:wrong"))[1]
         assert "recovering" in (await get("https", "/readyz", "prometheus:sé:cret"))[1]
         assert (await get("https", "/metrics", "prometheus:sé:cret"))[0] == 200

@@ -22,7 +22,6 @@ from broker_trio.broker.tables.live_values import (
     describe_moved_limits,
     fit_disk_limits,
     get_value,
-    list_restart_keys,
     read_change,
     replace_values,
     write_values,
@@ -32,6 +31,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import ConfigError, Refused
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.apache import apache_texts
+from broker_trio.model.settings.differences import list_restart_keys
 from broker_trio.model.settings.live import LIVE_KEYS, find_live_name
 from broker_trio.model.settings.placement import retention_text
 from broker_trio.remoting.dispatch import Later, Request, Response, Route

@@ -1,17 +1,19 @@
 """Retention, disk limits and quotas change while a broker runs, and stay changed."""
 
+import dataclasses
 from functools import partial
 
 import pytest
 import trio
 from msgspec.structs import replace
 
-from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.tables.live_settings import ConfigFile, LiveEntry
+from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.broker.tables.live_settings import LiveEntry
 from broker_trio.broker.tables.live_values import get_value, read_value, write_value
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.settings.live import RATIO_KEYS
+from broker_trio.runtime.config_file import ConfigFile
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.retention import SettingsPreview, SettingsQuestion
@@ -32,8 +34,8 @@ async def preview(broker, **question):
 
 def give_file(broker, texts):
     """The broker's file has the last of these texts."""
-    source = ConfigFile(lambda: texts[-1], {}, BrokerConfig())
-    broker.parts.live.source = source._replace(started=source.load())
+    source = ConfigFile(lambda: str.encode(texts[-1]), {}, BrokerConfig(), check)
+    broker.parts.live.source = dataclasses.replace(source, started=source.load())
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,11 @@ from unittest.mock import Mock
 import pytest
 
 from broker_trio.broker.admin.retention import settings
-from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.tables.live_settings import ConfigFile
+from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.topic import TopicConfig
+from broker_trio.runtime.config_file import ConfigFile
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.retention import SettingsPreview, SettingsQuestion
@@ -27,7 +27,7 @@ def keep_topic(broker, hours, perm=6):
 
 def give_file(broker, text):
     as_started = {"BROKER_TRIO__STORE__WHEN_DISK_FULL": "delete"}
-    broker.parts.live.source = ConfigFile(lambda: text, as_started, BrokerConfig())
+    broker.parts.live.source = ConfigFile(text.encode, as_started, BrokerConfig(), check)
 
 
 def preview(broker, text=None):
