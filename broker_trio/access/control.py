@@ -148,6 +148,10 @@ class AccessControl:
         nursery.start_soon(self._tidy)
         await self._spreading.exchange_now()
 
+    def replace_nameservers(self, nameservers: Sequence[str]) -> None:
+        """Keep the accounts equal to those of these nameservers from now on."""
+        self._spreading.replace_peers(nameservers)
+
     async def _tidy(self) -> None:
         while True:
             self.table.forget_deletions(self._clock.wall_ms())

@@ -15,6 +15,7 @@ new or keep no accounts, the server's own table counts as complete.
 
 from collections import deque
 from collections.abc import Iterable
+from functools import partial
 from typing import Any, Final, final
 
 import structlog
@@ -25,6 +26,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.wire.access.rights import SERVERS
 from broker_trio.wire.access.rows import (
     BUCKETS,
@@ -68,7 +70,8 @@ class Spreading:
         self._file = file
         self._table = file.table
         self._is_nameserver = is_nameserver
-        self._peers = [TablePeer(address) for address in peers]
+        self._addresses = AddressList(peers)
+        self._peers = {address: TablePeer(address) for address in self._addresses.addresses}
         self._order = deque(range(BUCKETS))
 
     def routes(self) -> tuple[Route[Any], ...]:
@@ -82,14 +85,21 @@ class Spreading:
         `client` must not be shared with the registrar. An exchange that times out drops its
         connection, and a nameserver forgets a broker whose connection closes.
         """
-        async with client, trio.open_nursery() as nursery:
-            for peer in self._peers:
-                nursery.start_soon(self._follow, client, peer)
+        async with client:
+            await self._addresses.run_for_each(partial(self._follow, client), client.drop)
+
+    def replace_peers(self, addresses: Iterable[str]) -> None:
+        """Exchange with these nameservers from now on."""
+        self._addresses.replace(addresses)
+        self._peers = {
+            address: self._peers.get(address) or TablePeer(address)
+            for address in self._addresses.addresses
+        }
 
     async def exchange_now(self) -> None:
         """Ask all nameservers, and wait briefly for those that responded the last time."""
-        expected = [peer.done for peer in self._peers if not peer.problem]
-        for peer in self._peers:
+        expected = [peer.done for peer in self._peers.values() if not peer.problem]
+        for peer in self._peers.values():
             peer.wake.set()
         with trio.move_on_after(WAIT_S):
             for done in expected:
@@ -97,11 +107,11 @@ class Spreading:
 
     def note_if_alone(self) -> None:
         """Let this table count as the cluster's if no nameserver has one to give."""
-        if all(peer.has_no_table for peer in self._peers):
+        if all(peer.has_no_table for peer in self._peers.values()):
             self._file.met()
 
-    async def _follow(self, client: RemotingClient, peer: TablePeer) -> None:
-        while True:
+    async def _follow(self, client: RemotingClient, address: str) -> None:
+        while peer := self._peers.get(address):
             done = peer.done
             peer.done = trio.Event()
             peer.wake = trio.Event()
