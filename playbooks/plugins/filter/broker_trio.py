@@ -42,6 +42,7 @@ from ..plugin_utils.rmq_inventory import (
     summary,
     systems,
     topics,
+    unit_text,
     variables,
 )
 from ..plugin_utils.rmq_inventory.security import changes, files, modes, recovery, rotation
@@ -210,6 +211,8 @@ FILTERS = (
     failover.pairs_to_pause,
     topics.normalized_entries,
     topics.topic_problems,
+    unit_text.arguments_variable,
+    unit_text.unit_arguments,
     variables.option_value,
     certificates_in,
     changes.security_change_problems,

@@ -14,8 +14,6 @@ The role `broker` installs the jobs of `jobs_of`, and preflight.yml reports `job
 playbook changes anything.
 """
 
-import re
-
 from .bucket import bucket_mistakes
 from .instances import Groups, HostVars, instances_of, peer_of
 from .messages import Found
@@ -27,19 +25,6 @@ RANGES = {
     "broker_backup_keep": range(1, 10_001),
     "broker_backup_max_age_hours": range(1, 10_001),
     "broker_restore_drill_max_age_hours": range(1, 10_001),
-}
-WORDS = "minutely|hourly|daily|weekly|monthly|quarterly|semiannually|yearly|annually"
-WEEKDAY = "(mon|tue|wed|thu|fri|sat|sun)"
-# At most weekday, date, time and zone: cron's five fields are refused, and so is a misspelt word.
-CALENDAR = rf"(?i)(({WORDS}|({WEEKDAY}|[\d*])[\w*:,./~-]*)( +[\w*:,./~+-]+){{0,3}})?"
-DIRECTORY_FORM = (r"(/[\w.+@:-]+)+/?", "an absolute path without spaces, such as /mnt/backups")
-SCHEDULE_FORM = (CALENDAR, "a calendar event of systemd, such as daily or '03:00'")
-# These are written into units, where a line break or a % would mean something.
-FORMS = {
-    "broker_backup_dir": DIRECTORY_FORM,
-    "broker_backup_schedule": SCHEDULE_FORM,
-    "broker_restore_drill_dir": DIRECTORY_FORM,
-    "broker_restore_drill_schedule": SCHEDULE_FORM,
 }
 
 
@@ -70,7 +55,4 @@ def job_mistakes(hostvars: HostVars, groups: Groups) -> list[Found]:
         for name, allowed in RANGES.items():
             if (value := option(hostvars[host], name)) not in allowed:
                 found.append((host, f"{name}: {value} is not between 1 and {allowed[-1]}"))
-        for name, (form, example) in FORMS.items():
-            if not re.fullmatch(form, value := option(hostvars[host], name)):
-                found.append((host, f"{name}: {value!r} is not {example}"))
     return found

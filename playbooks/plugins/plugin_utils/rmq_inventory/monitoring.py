@@ -152,8 +152,8 @@ def prometheus_size_limit(
 
 def prometheus_data_directory(variables: Variables) -> str:
     """Where a monitor's Prometheus keeps its samples."""
-    arguments = " ".join(option(variables, "prometheus_arguments"))
-    chosen = re.search(r"--storage\.tsdb\.path[= ](/\S+)", arguments)
+    arguments = "\n".join(option(variables, "prometheus_arguments"))
+    chosen = re.search(r"--storage\.tsdb\.path[=\n](/.+)", arguments)
     return chosen[1] if chosen else "/var/lib/prometheus/metrics2"
 
 

@@ -25,6 +25,7 @@ from broker_trio.model.settings.placement import read_retention
 
 from .amounts import OF_ROLES, plain_settings, write_prometheus_duration, write_prometheus_size
 from .shipped_yaml import read_yaml
+from .unit_text import ARGUMENTS, check_arguments, check_form
 
 Variables = Mapping[str, Any]
 Specs = Mapping[str, Mapping[str, Any]]
@@ -143,11 +144,23 @@ def option_value(value: Any, name: str) -> Any:
             return FOR_PROMETHEUS[name](found)
         if name in SETTINGS:
             return plain_settings(found, name)
-        return [READERS[spec["elements"]](each) for each in found] if "elements" in spec else found
+        if "elements" in spec:
+            return _read_elements(found, name)
+        check_form(name, str(value))  # as written, because templates do not strip it
     except ValueError as error:
         if name in SECRETS:
             raise ValueError(f"{name}: its value is not a valid {spec['type']}") from None
         raise ValueError(f"{name}: {error}") from error
+    return found
+
+
+def _read_elements(items: list[Any], name: str) -> list[Any]:
+    elements = [READERS[specs()[name]["elements"]](each) for each in items]
+    for each in elements:
+        check_form(name, each)
+    if name in ARGUMENTS:
+        check_arguments(elements)
+    return elements
 
 
 def read_choice(value: Any, name: str, choices: list[str]) -> str:

@@ -31,7 +31,7 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: Extra command-line arguments.
+        description: Extra command-line arguments, one in each entry.
       alertmanager_version:
         type: str
         default: 0.28.1

@@ -13,6 +13,6 @@
         validate: sh -n %s
         content: |
           # Written by broker-trio's playbooks: set alertmanager_arguments instead.
-          ARGS="{{ alertmanager_words | join(' ') }}"
+          {{ alertmanager_words | broker_trio.cluster.arguments_variable }}
   no_log: "{{ ops_hide_secrets | default(true) }}"
   diff: false

@@ -17,7 +17,7 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: Extra command-line arguments, such as --collector.systemd.
+        description: Extra command-line arguments, one in each entry, such as --collector.systemd.
       node_exporter_version:
         type: str
         default: 1.9.1

@@ -6,4 +6,4 @@
         validate: sh -n %s
         content: |
           # Written by broker-trio's playbooks: set node_exporter_arguments instead.
-          ARGS="{{ node_exporter_words | join(' ') }}"
+          {{ node_exporter_words | broker_trio.cluster.arguments_variable }}

@@ -52,7 +52,7 @@ argument_specs:
         type: list
         elements: str
         default: []
-        description: Extra command-line arguments.
+        description: Extra command-line arguments, one in each entry.
       prometheus_scrape_configs:
         type: list
         elements: dict

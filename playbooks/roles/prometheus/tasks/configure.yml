@@ -30,4 +30,4 @@
         validate: sh -n %s
         content: |
           # Written by broker-trio's playbooks: set prometheus_arguments instead.
-          ARGS="{{ prometheus_words | join(' ') }}"
+          {{ prometheus_words | broker_trio.cluster.arguments_variable }}
