@@ -2,6 +2,9 @@
 
 Without our ansible.cfg, Ansible only warns of a file that it cannot parse and
 of a host that is written twice. The playbooks would then take a part of the cluster for all of it.
+
+It also ends a run whose hosts differ in a variable of the whole cluster. Every playbook passes this
+callback, whatever its tags and `--limit`, and it costs no task.
 """
 
 import os
@@ -16,6 +19,7 @@ from ansible.plugins.callback import CallbackBase
 from ansible.utils.display import Display
 
 from ..plugin_utils import run_facts
+from ..plugin_utils.cached_hostvars import CachedHostVars
 
 DOCUMENTATION = """
 name: strict_inventory
@@ -123,9 +127,12 @@ class CallbackModule(CallbackBase):
     def __init__(self, *args, **kwargs):
         super().__init__(*args, **kwargs)
         try:
-            from ..plugin_utils import rmq_inventory  # noqa: F401, PLC0415 - finds the package
+            # This import also finds the package.
+            from ..plugin_utils.rmq_inventory.cluster_wide import list_differences  # noqa: PLC0415
         except ImportError as error:
             end_run(str(error))  # Ansible would go on, and fail at the first of our filters
+        self.list_differences = list_differences
+        self.has_compared = False
 
     def v2_playbook_on_start(self, playbook):
         sources = context.CLIARGS.get("inventory") or ()
@@ -134,3 +141,18 @@ class CallbackModule(CallbackBase):
             return
         if problems := list(problems_of(playbook.get_loader(), sources)):
             end_run("\n".join(problems))
+
+    def v2_playbook_on_play_start(self, play):
+        """Hosts have their variables only from the first play on."""
+        if self.has_compared or not run_facts.is_our_play(play):
+            return
+        self.has_compared = True
+        variables = play.get_variable_manager().get_vars()
+        try:
+            lines = self.list_differences(
+                CachedHostVars(variables["hostvars"]), variables["groups"]
+            )
+        except Exception as error:  # noqa: BLE001 - Ansible would only warn of it, and go on
+            lines = ["the variables of the hosts cannot be compared: %s" % error]
+        if lines:
+            end_run("\n".join(lines))

@@ -148,7 +148,6 @@ def test_firewalls_admit_the_console_and_its_visitors(hosts: Rendered) -> None:
         ("ns1 console_port=9878", "ns1: console_port 9878 is a port of a server"),
         ("web console_port=high", "web: console_port: "),
         ("web console_names=https://mq", "web: console_names: 'https://mq' is not a name"),
-        ("web tls_mode=disabled", "web: tls_mode differs from the cluster's"),
     ],
 )
 def test_preflight_names_a_mistake(

@@ -111,7 +111,6 @@ def test_proxy_is_removed_with_its_group(more: dict[str, list[str]], expected: l
     ("line", "problem"),
     [
         ("ns1 grpc_proxy_port=9874", "ns1: grpc_proxy_port 9874 is a port of a server"),
-        ("10.20.0.41 vault_inner_secret=another", "10.20.0.41: vault_inner_secret differs"),
     ],
 )
 def test_preflight_names_a_mistake(

@@ -39,16 +39,11 @@ def bucket_file(variables: Variables) -> dict[str, str]:
 
 
 def bucket_mistakes(hostvars: HostVars, groups: Groups) -> list[Found]:
-    """Return (host, mistake) for invalid bucket settings, and for those that differ among hosts."""
-    hosts = groups.get("brokers", [])
+    """Return (host, mistake) for invalid bucket settings."""
     found = []
-    for host in hosts:
-        settings = read_bucket(hostvars[host])
-        if settings:
+    for host in groups.get("brokers", []):
+        if settings := read_bucket(hostvars[host]):
             found += [(host, f"broker_backup_bucket: {one}") for one in list_mistakes(settings)]
-        if settings != read_bucket(hostvars[hosts[0]]):
-            text = f"broker_backup_bucket differs from that of {hosts[0]}: set it in group_vars"
-            found.append((host, text))
     return found
 
 

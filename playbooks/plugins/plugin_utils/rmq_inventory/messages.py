@@ -20,10 +20,11 @@ def per_mistake(found: Iterable[Found], groups: Groups) -> list[str]:
     hosts: dict[str, list[str]] = {}
     for host, text in found:
         hosts.setdefault(text, []).append(host)
-    return [f"{_names(those, groups)}: {text}" for text, those in hosts.items()]
+    return [f"{name_hosts(those, groups)}: {text}" for text, those in hosts.items()]
 
 
-def _names(hosts: list[str], groups: Groups) -> str:
+def name_hosts(hosts: list[str], groups: Groups) -> str:
+    """The hosts' names, or that of their group."""
     those = set(hosts)
     ours = set(hosts_of(groups))
     if len(those) > 1:

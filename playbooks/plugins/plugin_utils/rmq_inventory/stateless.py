@@ -210,17 +210,11 @@ def _problems(hostvars: HostVars, groups: Groups, host: str, kind: str) -> Itera
     for name in names:
         if not NAME.fullmatch(name):
             yield f"{role}_names: {name!r} is not a name; write one like {kind}.example.org"
-    if host in (*groups.get("nameservers", []), *groups.get("brokers", [])):
-        return  # modes.py compares the modes and secrets of nameservers' and brokers' hosts.
-    is_installed = kind in facts_of(hostvars, host).get("stateless", [])
     # A monitor that has a canary only by default may have other modes, until one is installed.
-    if is_installed or not has_optional_canary(groups, host):
+    # cluster_wide.py compares the modes of all other hosts.
+    is_installed = kind in facts_of(hostvars, host).get("stateless", [])
+    if is_installed and has_optional_canary(groups, host):
         yield from list_mode_differences(hostvars, groups, host)
-    for nameserver in groups.get("nameservers", [])[:1]:
-        is_signing = kind == "proxy" and security_mode(variables, "auth") != "disabled"
-        secrets = {option(hostvars[one], "vault_inner_secret") for one in (host, nameserver)}
-        if is_signing and len(secrets) > 1:
-            yield "vault_inner_secret differs from the cluster's: set it for the group all"
 
 
 def list_mode_differences(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:

@@ -191,20 +191,10 @@ def refused_accounts(variables: Variables) -> list[str]:
 
 
 def mode_problems(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Modes and secrets that are missing, contradict each other, or differ between hosts."""
-    hosts = {host: hostvars[host] for host in hosts_of(groups, SERVER_GROUPS)}
-    found = [(host, text) for host, variables in hosts.items() for text in _problems(variables)]
-    shared = {
-        f"{kind}_mode": {security_mode(each, kind) for each in hosts.values()} for kind in KINDS
-    }
-    signing = [each for each in hosts.values() if security_mode(each, "auth") != "disabled"]
-    shared |= {name: {option(each, name) for each in signing} for name in VAULTED}
-    return per_mistake(found, groups) + [
-        f"{name} differs between hosts: set it for the group all"
-        + (", and allow_insecure_listen too" if name not in VAULTED else "")
-        for name, values in shared.items()
-        if len(values) > 1
-    ]
+    """Modes and secrets that are missing, or contradict each other."""
+    hosts = hosts_of(groups, SERVER_GROUPS)
+    found = [(host, text) for host in hosts for text in _problems(hostvars[host])]
+    return per_mistake(found, groups)
 
 
 def _problems(variables: Variables) -> Iterator[str]:

@@ -34,7 +34,7 @@ def test_custom_domain_reaches_the_hosts():
 def test_mistakes_repeat_no_secret():
     hosts = {"a0": make_host(), "a1": make_host(encryption_key="hunter2", secret="hunter2")}
     texts = str(inventory_module("bucket").bucket_mistakes(hosts, GROUPS))
-    for expected in ("64 hexadecimal digits", "secret is none of", "differs from that of a0"):
+    for expected in ("64 hexadecimal digits", "secret is none of"):
         assert expected in texts
     assert "hunter2" not in texts
 

@@ -58,8 +58,6 @@ def test_every_mistake_is_reported_at_once() -> None:
         "restore what is missing from git, a colleague or a backup, or from the hosts with "
         "ansible-playbook -i INVENTORY broker_trio.cluster.recover_secrets; "
         "only if the cluster never had any: broker-trio secure INVENTORY",
-        "auth_mode differs between hosts: set it for the group all, and allow_insecure_listen too",
-        "tls_mode differs between hosts: set it for the group all, and allow_insecure_listen too",
         "no broker_pair_key of at least 16 characters for pair broker-a on a1 "
         "(keep it in the vault)",
         "a1: unknown variable broker_mod, is it broker_mode?",
