@@ -131,7 +131,7 @@ class PopSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class HttpSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The HTTP listener: /metrics, /livez, /readyz, /master. Empty address = none."""
+    """The HTTP listener: /metrics, /livez, /readyz, /configz, /master. Empty address = none."""
 
     address: ListenAddress = "127.0.0.1:10913"  # host:port to bind
     series_max: int = 50_000  # time series in one scrape

@@ -26,6 +26,12 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.addresses.lookups import explain_timeout
 from broker_trio.runtime.ambient import host_name
+from broker_trio.runtime.config_file import (
+    Addresses,
+    ConfigFile,
+    FileFollower,
+    FollowedList,
+)
 from broker_trio.runtime.seams import Clock, Network
 
 RECONNECT_S: Final = 10.0
@@ -60,7 +66,13 @@ class CanaryApp:
     `stats` has the figures of each path. Raises `ConfigError` for unusable files.
     """
 
-    def __init__(self, clock: Clock, network: Network, config: CanaryConfig) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        network: Network,
+        config: CanaryConfig,
+        config_file: ConfigFile[CanaryConfig] | None = None,
+    ) -> None:
         self.address = self.http_address = ""
         self.stats: dict[ClientPath, PathStats] = {}
         self._clock = clock
@@ -70,6 +82,13 @@ class CanaryApp:
         self._account = read_account(config)
         self._table = PathTable(config.proxies)
         self._numbers = count()
+        self._nameservers = config.nameservers
+        self.follower = FileFollower(
+            config_file,
+            nameservers=FollowedList(
+                lambda wanted: wanted.nameservers, lambda: self._nameservers, self._take_nameservers
+            ),
+        )
 
     async def run(
         self, stopping: trio.Event, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -81,10 +100,16 @@ class CanaryApp:
             if self._account is not None:
                 nursery.start_soon(self._account.follow)
             nursery.start_soon(self._start_new_paths, nursery)
+            self.follower.start(nursery)
             log.info("canary.started", http=self.address)
             task_status.started()
             await stopping.wait()
             nursery.cancel_scope.cancel()
+
+    def _take_nameservers(self, nameservers: Addresses) -> str:
+        """See `FollowedList.take`. It is the address of their path, and so reaches its probe."""
+        self._nameservers = nameservers
+        return ""
 
     async def _start_new_paths(self, nursery: trio.Nursery) -> None:
         while True:
@@ -97,7 +122,7 @@ class CanaryApp:
     def _find_address(self, path: ClientPath) -> str | None:
         """Return the path's current address, or None if the path no longer exists."""
         if path == NAMESERVERS:
-            return ";".join(self._config.nameservers)
+            return ";".join(self._nameservers)
         return self._table.addresses.get(path)
 
     async def _watch_path(self, path: ClientPath) -> None:
@@ -116,7 +141,7 @@ class CanaryApp:
         if path == NAMESERVERS:
             # The timeout is short, because a dead nameserver delays the route to a new master.
             calls = Calls(remoting, timeout_s=timeout_s / 3, credentials=self._account)
-            return RouteProbe(calls, self._config.nameservers, self._table)
+            return RouteProbe(calls, self._nameservers, self._table)
         if path.kind == "proxy":
             # Only a canary with proxies needs h2 and protobuf.
             from broker_trio.canary.proxy_probe import ProxyProbe  # noqa: PLC0415
@@ -187,7 +212,11 @@ class CanaryApp:
         identity = Identity(self._config.cluster_name, "canary", self._name)
         exposition = Exposition(MetricsCollector(identity, [self.samples]))
         observed = http.Observed(
-            exposition, self.check_readiness, self._admits_scraper, tls=self._network
+            exposition,
+            self.check_readiness,
+            self._admits_scraper,
+            tls=self._network,
+            report_file=self.follower.report,
         )
         await http.serve(
             observed, self._config.listen, network=self._network, task_status=task_status

@@ -63,6 +63,11 @@ class RouteProbe:
         self._shared = Nameservers(calls, nameservers, pair_addresses=True)
 
     async def run(self, address: str, body: bytes) -> None:
+        """`address` has those of the nameservers, with ; between them."""
+        nameservers = address.split(";")
+        if set(nameservers) != set(self._direct.addresses):
+            self._direct = self._direct.with_addresses(nameservers)
+            self._shared = self._shared.with_addresses(nameservers)
         try:
             direct = await self._direct.route(CANARY_TOPIC)
             shared = await self._shared.route(CANARY_TOPIC)

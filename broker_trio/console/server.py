@@ -20,6 +20,9 @@ from broker_trio.remoting.http.connection import HttpLimits
 from broker_trio.remoting.http.listener import HttpServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.clock import RealClock
+from broker_trio.runtime.config_file import (
+    ConfigFile,
+)
 from broker_trio.runtime.host import release_memory
 from broker_trio.runtime.network import BACKLOG, RealNetwork, TcpListener, resolve
 from broker_trio.runtime.tls.openssl import OpenSslSession, browser_context
@@ -53,11 +56,13 @@ class ConsoleApp:
         config: ConsoleConfig,
         connect: Connect | None = None,
         listener: socket.socket | None = None,
+        config_file: ConfigFile[ConsoleConfig] | None = None,
     ) -> None:
         if problems := check(config):
             raise ConfigError("\n".join(problems))
         self.address = self.http_address = ""
         self._config = config
+        self._config_file = config_file
         self.tls = TlsNetwork(RealNetwork(via=config.via), config.tls)
         self._connect = connect or through(self.tls)
         self._listener = listener
@@ -81,7 +86,8 @@ class ConsoleApp:
             port = listener.getsockname()[1]
             self.address = self.http_address = f"{host_of(self._config.listen)}:{port}"
             async with trio.open_nursery() as nursery:
-                console = Console(self._config, self._connect, nursery, port)
+                console = Console(self._config, self._connect, nursery, port, self._config_file)
+                console.follower.start(nursery)
                 nursery.start_soon(self._serve, console, listener)
                 nursery.start_soon(self.tls.watch, RealClock())
                 nursery.start_soon(self._tidy, console)

@@ -5,6 +5,7 @@ from hmac import compare_digest
 from importlib.resources import files
 from typing import Final
 
+import msgspec
 import structlog
 import trio
 from starlette.applications import Starlette
@@ -31,9 +32,11 @@ from broker_trio.console.pages import (
 )
 from broker_trio.console.render import link
 from broker_trio.console.visit import BadRequest, Console, Forbidden, FormTooLarge, NotFound, Visit
-from broker_trio.model.addresses import host_of
+from broker_trio.model.addresses import host_of, is_loopback
+from broker_trio.model.parse.addresses import join_address
 from broker_trio.ops.connection.advice import failure_of, next_command
 from broker_trio.ops.errors import Failure, NobodyReached, sole_error
+from broker_trio.runtime.network import resolve
 from broker_trio.runtime.tls.seam import NO_TLS
 
 PageHandler = Callable[[Visit], Awaitable[Response]]
@@ -119,10 +122,29 @@ def application(console: Console) -> Front:
         headers = {"cache-control": "max-age=3600"}
         fixed[f"/static/{name}"] = Response(content, headers=headers, media_type=kind)
     routes = [Route(path, response, methods=["GET"]) for path, response in fixed.items()]
+    routes.append(_route_configz(console))
     routes += [_route(console, key, _require_sign_in(page)) for key, page in PAGES.items()]
     routes += [_route(console, key, page) for key, page in WITHOUT_SESSION.items()]
     hosts = [host_of(console.config.listen), *console.config.hosts]
     return Front(Starlette(routes=routes), hosts, console.config.forwarded_from)
+
+
+def _route_configz(console: Console) -> Route:
+    """The page /configz. Where accounts are enforced, it is only for the console's own host.
+
+    A sign-in would need the nameservers, and this page must work while they are replaced.
+    """
+    own_ip = host_of(resolve(console.config.listen)).strip("[]")
+
+    async def endpoint(request: Request) -> Response:
+        ip = request.client.host if request.client else ""
+        is_forwarded = any(name in request.headers for name in ("forwarded", "x-forwarded-for"))
+        is_own_host = (ip == own_ip or is_loopback(join_address(ip, 1))) and not is_forwarded
+        if console.config.auth.mode == "enforcing" and not is_own_host:
+            return PlainTextResponse("only the console's own host may read this page\n", 403)
+        return JSONResponse(msgspec.to_builtins(console.follower.report()))
+
+    return Route("/configz", endpoint, methods=["GET"])
 
 
 def _route(console: Console, key: str, page: PageHandler) -> Route:

@@ -35,6 +35,12 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import describe_future, now_ms, time_text
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import ByteStream, Connect, RemotingClient
+from broker_trio.runtime.config_file import (
+    Addresses,
+    ConfigFile,
+    FileFollower,
+    FollowedList,
+)
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.wire.bodies.route import ClusterInfo
 
@@ -69,7 +75,12 @@ class Console:
     """The state that all requests share."""
 
     def __init__(
-        self, config: ConsoleConfig, connect: Connect, nursery: trio.Nursery, port: int
+        self,
+        config: ConsoleConfig,
+        connect: Connect,
+        nursery: trio.Nursery,
+        port: int,
+        config_file: ConfigFile[ConsoleConfig] | None,
     ) -> None:
         self.config = config
         self._connect = connect
@@ -83,11 +94,23 @@ class Console:
         self.readers = trio.CapacityLimiter(READERS_MAX)
         self._last_responder = config.nameservers[0]
         self._seen_ms: dict[str, int] = {}
+        self._nameservers = config.nameservers
+        self.follower = FileFollower(
+            config_file,
+            nameservers=FollowedList(
+                lambda wanted: wanted.nameservers, lambda: self._nameservers, self._take_nameservers
+            ),
+        )
+
+    def _take_nameservers(self, nameservers: Addresses) -> str:
+        """See `FollowedList.take`. Each page connects anew, so the next one uses them."""
+        self._nameservers = nameservers
+        return ""
 
     def target_of(self, session: ConsoleSession) -> ClusterTarget:
         identity = CommandIdentity(session.user, "", session.secret, self._connect)
         plain = through(RealNetwork(via=self.config.via))  # for the ports that `doctor` tries
-        return ClusterTarget(self.config.nameservers, self.config.timeout_s, plain, identity)
+        return ClusterTarget(self._nameservers, self.config.timeout_s, plain, identity)
 
     @asynccontextmanager
     async def open(
@@ -110,9 +133,7 @@ class Console:
         async with RemotingClient(connect) as client:
             credentials = self.target_of(session).identity.credentials()
             calls = Calls(client, timeout_s=timeout_s, credentials=credentials)
-            preferred_first = sorted(
-                self.config.nameservers, key=lambda one: one != self._last_responder
-            )
+            preferred_first = sorted(self._nameservers, key=lambda one: one != self._last_responder)
             nameservers = Nameservers(calls, preferred_first)
             yield Cluster(calls, nameservers)
             self._last_responder = nameservers.answered

@@ -22,7 +22,7 @@ from broker_trio.remoting.limits import RemotingLimits
 
 
 class NameserverHttp(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The HTTP listener for /metrics, /livez and /readyz. An empty address turns it off."""
+    """The HTTP listener for /metrics, /livez, /readyz and /configz. Empty address = none."""
 
     address: ListenAddress = "127.0.0.1:9878"  # host:port to bind
     series_max: int = 50_000  # the limit on time series in one scrape

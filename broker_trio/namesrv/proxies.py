@@ -19,6 +19,7 @@ from broker_trio.wire.headers.route import ProxyHeartbeatRequestHeader as Heartb
 PROXIES_MAX: Final = 1_000
 KEPT_S: Final = 3_600.0
 CHARS_MAX: Final = 300
+KEYS_CHARS_MAX: Final = 1_000  # enough for all settings of a proxy
 EVERY_ADDRESS: Final = ("0.0.0.0", "[::]")  # noqa: S104 -- compared, not bound
 
 
@@ -65,8 +66,14 @@ class ProxyList:
             address,
             header.version[:CHARS_MAX],
             tls_expiries_s=expiries,
-            # Each worker sends heartbeats, but only the first serves HTTP.
+            # Each worker sends heartbeats, but only the first serves HTTP and reports on the file.
             http_address=(header.http_address or before.http_address)[:CHARS_MAX],
+            pending_restart=(
+                before.pending_restart
+                if header.pending_restart is None
+                else header.pending_restart[:KEYS_CHARS_MAX].split()
+            ),
+            waiting=before.waiting if header.waiting is None else header.waiting[:CHARS_MAX],
         )
         self._heard[key] = now, view
         return Response()

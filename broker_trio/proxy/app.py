@@ -31,7 +31,7 @@ from broker_trio.proxy.cluster.clients import ClientRoll
 from broker_trio.proxy.cluster.facts import ClusterFacts
 from broker_trio.proxy.cluster.lite_sets import ClientLiteSets
 from broker_trio.proxy.cluster.masters import BrokerMasters
-from broker_trio.proxy.cluster.presence import announce
+from broker_trio.proxy.cluster.presence import announce, describe_proxy
 from broker_trio.proxy.config import ProxyConfig, check
 from broker_trio.proxy.grpc.server import GrpcServer
 from broker_trio.proxy.stats import ProxyStats, summed
@@ -40,6 +40,14 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
+from broker_trio.runtime.address_list import AddressList
+from broker_trio.runtime.config_file import (
+    Addresses,
+    ConfigFile,
+    FileFollower,
+    FileReport,
+    FollowedList,
+)
 from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Clock, Listener, Network, ReadFile
@@ -47,6 +55,7 @@ from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import Tls
 from broker_trio.runtime.tls.self_signed import self_signed, why_unavailable
 from broker_trio.wire.frames.command import Command
+from broker_trio.wire.headers.route import ProxyHeartbeatRequestHeader
 
 ALPN: Final = "h2"
 LAST_WORK_S: Final = 0.02
@@ -61,13 +70,18 @@ class OtherWorkers(Protocol):
 
     def problems(self) -> list[str]: ...
 
+    def list_nameservers(self) -> dict[int, Addresses | None]:
+        """Each worker's list in force, by its number; None until it has reported."""
+        ...
+
 
 @final
 class ProxyApp:
     """One worker. Once started, `address` and `http_address` are those that it listens on.
 
     Raises `ConfigError` for settings that `check` refuses. `listener` takes the place of `listen`,
-    and `tls` that of OpenSSL. `others` lets the first worker report on the rest.
+    and `tls` that of OpenSSL. `others` lets the first worker report on the rest, which have
+    `is_further`. Each worker follows `config_file` by itself.
     """
 
     def __init__(
@@ -80,6 +94,8 @@ class ProxyApp:
         tls: Tls | None = None,
         listener: Listener | None = None,
         others: OtherWorkers | None = None,
+        is_further: bool = False,
+        config_file: ConfigFile[ProxyConfig] | None = None,
     ) -> None:
         if problems := check(config):
             raise ConfigError("\n".join(problems))
@@ -89,6 +105,14 @@ class ProxyApp:
         self._config = config
         self._listener = listener
         self._others = others
+        self._is_further = is_further
+        self._nameservers = AddressList(config.nameservers)
+        self._follower = FileFollower(
+            config_file,
+            nameservers=FollowedList(
+                lambda wanted: wanted.nameservers, lambda: self.nameservers, self._take_nameservers
+            ),
+        )
         self._network = TlsNetwork(network, config.tls, read_file, tls or openssl.load)
         # `_network` serves HTTP and the connections to the cluster. The gRPC port gets `_port`,
         # because it alone must offer HTTP/2 in the handshake.
@@ -112,11 +136,11 @@ class ProxyApp:
             on_request=self._on_request,
             on_connect=self._on_connect,
         )
-        self._masters = BrokerMasters(self._remoting, config.nameservers, self.stats)
+        self._masters = BrokerMasters(self._remoting, self._nameservers, self.stats)
         self._clients = ClientRoll(self._masters)
         self._tasks = TaskPool()
         self.lag = LoopLag()
-        facts = ClusterFacts(self._masters, config.nameservers, self._tasks)
+        facts = self._facts = ClusterFacts(self._masters, config.nameservers, self._tasks)
         access = CallAccess(self.access, self._port)
         self._lite_sets = ClientLiteSets(self._masters, facts, clock)
         self._masters.on_new_master = self._lite_sets.check_soon
@@ -127,6 +151,11 @@ class ProxyApp:
         self.server = GrpcServer(self._port, self._service, config.grpc, self.stats)
         self._is_serving = False
 
+    @property
+    def nameservers(self) -> Addresses:
+        """The list in force in this worker."""
+        return self._nameservers.addresses
+
     async def run(
         self, stopping: trio.Event, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
@@ -136,6 +165,7 @@ class ProxyApp:
         async with listener, self._remoting, trio.open_nursery() as services:
             self._tasks.start(services)
             self._masters.start(services)
+            self._follower.start(services)
             services.start_soon(self.access.start, services)
             services.start_soon(self._clients.run)
             services.start_soon(self._lite_sets.run)
@@ -150,12 +180,8 @@ class ProxyApp:
                     self.http_address = await services.start(
                         http.serve, self._build_observed_server(), address
                     )
-                calls = self._masters.calls
-                name = self._config.name or self.address
-                nameservers = self._config.nameservers
-                beat = partial(announce, http_address=self.http_address)
                 serving.start_soon(
-                    beat, calls, nameservers, name, self.address, self._network, stopping
+                    announce, self._masters.calls, self._nameservers, self._describe, stopping
                 )
                 self._is_serving = True
                 log.info("proxy.started", address=self.address, http=self.http_address)
@@ -175,6 +201,35 @@ class ProxyApp:
                 await trio.sleep(LAST_WORK_S)
             services.cancel_scope.cancel()
         log.info("proxy.stopped", address=self.address)
+
+    def _take_nameservers(self, nameservers: Addresses) -> str:
+        """See `FollowedList.take`."""
+        self._nameservers.replace(nameservers)
+        self._facts.replace_nameservers(nameservers)
+        self.access.replace_nameservers(nameservers)
+        return ""
+
+    def report_file(self) -> FileReport:
+        """The page /configz. A list is in force only once every worker has it."""
+        report = self._follower.report()
+        lists = {} if self._others is None else self._others.list_nameservers()
+        for number, reported in lists.items():
+            # A worker that is starting may have read the file before it changed.
+            in_force = reported or self._config.nameservers
+            if in_force != report.nameservers:
+                waiting = report.waiting or f"worker {number} has another list of nameservers"
+                return msgspec.structs.replace(report, nameservers=in_force, waiting=waiting)
+        return report
+
+    def _describe(self) -> ProxyHeartbeatRequestHeader:
+        reports_file = self._follower.file is not None and not self._is_further
+        return describe_proxy(
+            self._config.name or self.address,
+            self.address,
+            http_address=self.http_address,
+            expiries=self._network.expiries(),
+            file=self.report_file() if reports_file else None,
+        )
 
     def _on_connect(self, address: str) -> None:
         """Report clients and lite topics again, which a reconnected master may have lost."""
@@ -234,4 +289,5 @@ class ProxyApp:
             self.access.admits,
             tls=self._network,
             hides_reasons=config.auth.mode == "enforcing",
+            report_file=self.report_file,
         )

@@ -19,7 +19,7 @@ SPARE_DESCRIPTORS: Final = 512  # for HTTP, brokers and nameservers
 
 
 class ProxyHttp(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The HTTP listener for /metrics, /livez and /readyz. An empty address turns it off."""
+    """The HTTP listener for /metrics, /livez, /readyz and /configz. Empty address = none."""
 
     address: ListenAddress = f"127.0.0.1:{PROXY_PORT + 2}"  # host:port to bind
     series_max: int = 50_000  # the limit on time series in one scrape

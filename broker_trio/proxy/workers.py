@@ -1,11 +1,12 @@
 """Runs the further workers of a proxy as child processes, which share its listening socket.
 
-    stdout ─▶ a line of JSON twice a second: why the worker is not ready, and its samples
+    stdout ─▶ a line of JSON twice a second: why the worker is not ready, its samples, and its
+              nameservers
     stdin  ─▶ never written: at its end the worker stops, so that none outlives the first
 
 The setting `workers` says how many workers there are. The first runs `ProxyWorkers`, which starts
-the others and collects their reports for `/readyz` and `/metrics`. Each of the others runs
-`report_to_first`.
+the others and collects their reports for `/readyz`, `/configz` and `/metrics`. Each of the others
+runs `report_to_first`.
 
 A worker that exits is started again. Its counters stay in the sums, or they would seem to restart.
 """
@@ -43,6 +44,7 @@ class ProxyReport(msgspec.Struct, frozen=True):
     problems: list[str]
     samples: list[Sample]
     cpu_s: float = 0.0
+    nameservers: tuple[str, ...] = ()
 
 
 @final
@@ -69,6 +71,11 @@ class ProxyWorkers:
             else:
                 found += [f"worker {number}: {problem}" for problem in report.problems]
         return found
+
+    def list_nameservers(self) -> dict[int, tuple[str, ...] | None]:
+        """See `OtherWorkers`."""
+        reported = {number: report.nameservers for number, (_, report) in self._reports.items()}
+        return {number: reported.get(number) for number in self._numbers}
 
     def samples(self) -> Iterator[Sample]:
         yield sample("brokertrio_proxy_worker_restarts_total", self._restarts)
@@ -124,7 +131,9 @@ async def report_to_first(app: ProxyApp, stopping: trio.Event) -> None:
         with suppress(trio.BrokenResourceError):  # The first worker has died; stdin ends too.
             async with trio.lowlevel.FdStream(os.dup(sys.stdout.fileno())) as stdout:
                 while True:
-                    report = ProxyReport(app.problems(), list(app.counted()), process_use().cpu_s)
+                    report = ProxyReport(
+                        app.problems(), list(app.counted()), process_use().cpu_s, app.nameservers
+                    )
                     await stdout.send_all(msgspec.json.encode(report) + b"\n")
                     await trio.sleep(REPORT_S)
 

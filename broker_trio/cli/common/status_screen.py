@@ -12,6 +12,7 @@ from broker_trio.ops.status.text import (
     LABELS,
     PAIR_HEADS,
     SERVER_HEADS,
+    describe_file,
     list_closing_lines,
     list_concerns_shown,
     list_pair_cells,
@@ -46,7 +47,7 @@ def make_pair_table(status: ClusterStatus) -> RenderableType:
 
 def _style_server(server: ServerStatus) -> list[str | Styled]:
     cells: dict[str, str | Styled] = dict(zip(SERVER_HEADS, list_server_cells(server), strict=True))
-    if server.problem or server.pending_restart:
+    if server.problem or describe_file(server):
         cells["state"] = Styled(str(cells["state"]), "warn" if server.is_up else "fail")
     return list(cells.values())
 

@@ -19,6 +19,7 @@ from broker_trio.cli.common.cluster_options import ClusterUrl, target_of
 from broker_trio.cli.servers.command import (
     check_option,
     example_option,
+    follow_file,
     import_structlog_alone,
     load_config,
     log_to_stderr,
@@ -86,7 +87,8 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
     if config.proxies and not has_client_packages():
         raise Failure("gRPC needs h2 and protobuf", install_hint("h2", "protobuf"))
     log_to_stderr(as_json=config.log_json)
-    app = CanaryApp(RealClock(), RealNetwork(), config)
+    config_file = follow_file(path, config, check) if path else None
+    app = CanaryApp(RealClock(), RealNetwork(), config, config_file)
     if check_only:
         try:
             check_local(config.listen)

@@ -18,6 +18,7 @@ from broker_trio.cli.servers.command import (
     AsChild,
     check_option,
     example_option,
+    follow_file,
     import_structlog_alone,
     load_config,
     log_to_stderr,
@@ -89,7 +90,9 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     from broker_trio.console.server import ConsoleApp  # noqa: PLC0415
     from broker_trio.runtime.supervise import supervise  # noqa: PLC0415
 
-    app = ConsoleApp(config, connect, None if inherited is None else socket(fileno=inherited))
+    listener = None if inherited is None else socket(fileno=inherited)
+    config_file = follow_file(path, config, check) if path else None
+    app = ConsoleApp(config, connect, listener, config_file)
     if check_only:
         try:
             check_local(config.listen)

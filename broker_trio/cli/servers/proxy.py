@@ -3,7 +3,7 @@
 import os
 import sys
 from pathlib import Path
-from typing import final
+from typing import TYPE_CHECKING, final
 
 import click
 import trio
@@ -14,6 +14,7 @@ from broker_trio.cli.servers.command import (
     child_option,
     config_option,
     example_option,
+    follow_file,
     import_structlog_alone,
     load_config,
     log_to_stderr,
@@ -27,6 +28,9 @@ from broker_trio.proxy.config import ProxyConfig, check
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.host import raise_open_files
 from broker_trio.runtime.network import RealNetwork, TcpListener
+
+if TYPE_CHECKING:
+    from broker_trio.runtime.config_file import ConfigFile
 
 
 @click.command()
@@ -66,11 +70,12 @@ def proxy(
         click.echo(f"{path}: ok")
         return
     log_to_stderr(as_json=config.log_json)
+    config_file = follow_file(path, config, check)
     limits = config.grpc.within(raise_open_files())
     config = replace(config, workers=workers or config.workers, grpc=limits)
     if is_further:
         config = replace(config, workers=1, http=replace(config.http, address=""))
-    server = ProxyProcess(path, config, inherited, is_further=is_further)
+    server = ProxyProcess(path, config, config_file, inherited, is_further=is_further)
     listen = "" if is_further else config.listen  # The first process stops the others.
     grace_s = config.stop_grace_s + 1
     sys.exit(run("proxy", lambda: server, grace_s=grace_s, child=child, listen=listen))
@@ -85,11 +90,18 @@ class ProxyProcess:
     """
 
     def __init__(
-        self, path: Path, config: ProxyConfig, inherited: int | None, *, is_further: bool
+        self,
+        path: Path,
+        config: ProxyConfig,
+        config_file: "ConfigFile[ProxyConfig] | None",
+        inherited: int | None,
+        *,
+        is_further: bool,
     ) -> None:
         self.address = self.http_address = ""
         self._path = path
         self._config = config
+        self._config_file = config_file
         self._inherited = inherited
         self._is_further = is_further
 
@@ -107,7 +119,15 @@ class ProxyProcess:
         command = [sys.executable, "-m", "broker_trio", "proxy", "--config", str(self._path)]
         command += ["--further", "--socket", str(listener.fileno())]
         others = ProxyWorkers(config.workers, command, listener.fileno(), os.environ)
-        app = ProxyApp(RealClock(), network, config, listener=listener, others=others)
+        app = ProxyApp(
+            RealClock(),
+            network,
+            config,
+            listener=listener,
+            others=others,
+            is_further=self._is_further,
+            config_file=self._config_file,
+        )
         async with trio.open_nursery() as reporting:
             async with trio.open_nursery() as workers:
                 await workers.start(app.run, stopping)

@@ -66,6 +66,13 @@ class Nameservers:
         self._pair_addresses = pair_addresses
         self._first = 0
 
+    def with_addresses(self, addresses: Sequence[str]) -> "Nameservers":
+        """The same for another list. The last nameserver that responded is still asked first."""
+        ordered = sorted(addresses, key=lambda one: one != self.answered)
+        return Nameservers(
+            self.calls, ordered, timeout_s=self._timeout_s, pair_addresses=self._pair_addresses
+        )
+
     def turn(self) -> None:
         """Begin with the next nameserver, so that outdated routes of one are not used for long."""
         self._first = (self._first + 1) % len(self.addresses)

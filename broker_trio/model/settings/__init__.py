@@ -2,7 +2,7 @@
 
 load.py finds each setting's field and reports mistakes, convert.py converts the value.
 units.py has the types of those with a unit, and entries.py splits lists and tables.
-live.py names those that change without a restart.
+live.py names those that change without a restart, and differences.py finds those that need one.
 balancer.py is a broker's `[balancer]`.
 placement.py chooses the brokers of a topic by their retention.
 attribute_values.py checks the attributes of topics and groups, and attributes.py says what they do.

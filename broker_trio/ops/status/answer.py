@@ -11,7 +11,8 @@ import msgspec
 ServerKind = Literal["nameserver", "broker", "proxy"]
 ServerRole = Literal["master", "slave", "learner", ""]
 ConcernKind = Literal[
-    "nameserver", "broker", "proxy", "pair", "restart", "group", "topic", "alert", "unobserved"
+    "nameserver", "broker", "proxy", "pair", "restart", "settings", "group", "topic", "alert",
+    "unobserved",
 ]  # fmt: skip
 ConcernLevel = Literal["act", "wait", "note"]
 """A person must act; the cluster is expected to recover by itself; or it is only good to know."""
@@ -49,6 +50,7 @@ class ServerStatus(msgspec.Struct, frozen=True, kw_only=True):
     lag_ms: int | None = None
     problem: str = ""
     pending_restart: tuple[str, ...] | None = None  # the settings that wait for a restart
+    waiting: str = ""  # why its settings file is unusable, or why a list in it is not in force
 
 
 class PairStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,7 +153,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
         """Return whether the cluster is in this state.
 
         healthy    no concern is more than a note
-        servers    the same for servers and pairs, whatever groups, alerts and restarts need
+        servers    the same for servers and pairs, whatever groups, alerts and files need
         writable   each broker name has a master that takes sends
         """
         if goal == "writable":

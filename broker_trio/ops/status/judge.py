@@ -30,6 +30,7 @@ HARMLESS_SEVERITIES: Final = frozenset({"info", "none"})
 WAIT: Final = "broker-trio status --wait-for healthy"
 DOCTOR: Final = "broker-trio doctor"
 RESTART: Final = "ansible-playbook -i INVENTORY broker_trio.cluster.restart"
+SITE: Final = "ansible-playbook -i INVENTORY broker_trio.cluster.site"
 
 
 def judge_status(
@@ -137,6 +138,14 @@ def _judge_servers(servers: Sequence[ServerStatus]) -> Iterator[Concern]:
                 subject=one.address if one.kind == "nameserver" else one.name,
                 text=f"{locate(one)} needs a restart for {_name_some(one.pending_restart)}",
                 command=RESTART,
+            )
+        if one.waiting:
+            yield Concern(
+                level="act",
+                kind="settings",
+                subject=one.address if one.kind == "nameserver" else one.name,
+                text=f"{locate(one)} does not follow its settings: {one.waiting}",
+                command=SITE,
             )
 
 

@@ -20,7 +20,7 @@ from broker_trio.ops.doctor.pairs import is_pair
 from broker_trio.ops.status.answer import ExpectedServer, ServerKind, ServerRole, ServerStatus
 from broker_trio.ops.status.observation import BrokerReply, NameserverReply, Observation
 from broker_trio.ops.text import span_text
-from broker_trio.wire.bodies.facts import HostFacts
+from broker_trio.wire.bodies.facts import HostFacts, ProxyView
 
 DOWN: Final = "down"
 # These states only repeat the role, so a table has another word for them.
@@ -73,7 +73,7 @@ def _build_dead(kind: ServerKind, name: str, address: str, problem: str) -> Serv
     )
 
 
-def _list_pending(facts: HostFacts | None) -> tuple[str, ...] | None:
+def _list_pending(facts: HostFacts | ProxyView | None) -> tuple[str, ...] | None:
     return None if facts is None or facts.pending_restart is None else tuple(facts.pending_restart)
 
 
@@ -113,6 +113,7 @@ def _list_nameservers(
             version=None if facts is None else facts.version,
             problem=_judge_nameserver(seen, response),
             pending_restart=_list_pending(facts),
+            waiting="" if facts is None else facts.waiting,
         )
 
 
@@ -223,6 +224,7 @@ def _describe_broker(
         lag_ms=None if lag is None else lag.ms,
         problem=problem,
         pending_restart=_list_pending(facts),
+        waiting="" if facts is None else facts.waiting,
     )
 
 
@@ -260,6 +262,8 @@ def _list_proxies(seen: Observation, expected: Sequence[ExpectedServer]) -> Iter
                 is_up=True,
                 state="up",
                 version=view.version,
+                pending_restart=_list_pending(view),
+                waiting=view.waiting,
             )
     listed = {view.address for view in views}
     for one in expected:

@@ -14,8 +14,14 @@ LABELS: Final = {"act": "problem", "wait": "waiting", "note": "note"}
 CONCERNS_SHOWN_MAX: Final = 20
 
 
+def describe_file(server: ServerStatus) -> str:
+    """Say how a server's process differs from its settings file; "" if it does not."""
+    words = {"restart pending": server.pending_restart, "settings waiting": server.waiting}
+    return ", ".join(text for text, applies in words.items() if applies)
+
+
 def list_server_cells(server: ServerStatus) -> tuple[str, ...]:
-    state = f"{server.state}, restart pending" if server.pending_restart else server.state
+    state = ", ".join(filter(None, (server.state, describe_file(server))))
     lag = "" if server.lag_bytes is None else size_text(server.lag_bytes)
     version = server.version or ("unknown" if server.is_up else "")
     cells = (server.name, server.host, server.address, server.role, state, lag, version)

@@ -147,6 +147,9 @@ class ClusterFacts:
         self._has_limit = False
         self._brokers = FactCache(self._load_broker, tasks, masters.now)
 
+    def replace_nameservers(self, addresses: Sequence[str]) -> None:
+        self._nameservers = self._nameservers.with_addresses(addresses)
+
     def refresh(self) -> None:
         """Follow the brokers' limit on bodies: the highest counts, and each checks its own.
 

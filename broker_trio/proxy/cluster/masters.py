@@ -32,6 +32,7 @@ from broker_trio.proxy.stats import ProxyStats
 from broker_trio.proxy.status import CallRefused, StatusCode
 from broker_trio.remoting.client import CallOutcome, RemotingClient, Unreachable
 from broker_trio.remoting.waiters import running_loop
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.wire.access.signing import REFUSAL
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.headers.base import Header
@@ -82,7 +83,7 @@ class BrokerMasters:
     """The masters of all brokers, over one connection each."""
 
     def __init__(
-        self, remoting: RemotingClient, nameservers: Sequence[str], stats: ProxyStats
+        self, remoting: RemotingClient, nameservers: AddressList, stats: ProxyStats
     ) -> None:
         self.calls = Calls(remoting, timeout_s=NAMESERVER_S)
         self.now = remoting.now
@@ -144,8 +145,14 @@ class BrokerMasters:
     def start(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
         nursery.start_soon(self._report_ends, name="calls")
-        for address in self._nameservers:
-            nursery.start_soon(self._poll_nameserver, address)
+        nursery.start_soon(
+            self._nameservers.run_for_each, self._poll_nameserver, self._forget_nameserver
+        )
+
+    async def _forget_nameserver(self, address: str) -> None:
+        """Forget its list of masters. The connection stays, since a lookup may be waiting on it."""
+        self._views.pop(address, None)
+        await trio.lowlevel.checkpoint()
 
     async def _poll_nameserver(self, address: str) -> None:
         nameserver = Nameservers(self.calls, [address])

@@ -34,6 +34,8 @@ class ProxyView(msgspec.Struct, frozen=True, rename="camel"):
     silent_ms: int = 0  # the age of its last heartbeat
     tls_expiries_s: dict[str, int] = {}  # as in `HostFacts`
     http_address: str = ""  # as bound; empty without a listener
+    pending_restart: list[str] | None = None  # as in `HostFacts`
+    waiting: str = ""  # likewise
 
     @property
     def is_silent(self) -> bool:

@@ -70,6 +70,9 @@ class ProxyHeartbeatRequestHeader(Header, frozen=True, kw_only=True):
     server_expiry_s: I64 | None = None  # of its certificate, in seconds since 1970
     ca_expiry_s: I64 | None = None  # the same for its CA
     http_address: str | None = None
+    # Only the first worker sends these two. They are as in `HostFacts`, with spaces between keys.
+    pending_restart: str | None = None
+    waiting: str | None = None
 
 
 class BrokerHeartbeatRequestHeader(Header, frozen=True, kw_only=True):

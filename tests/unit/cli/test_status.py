@@ -70,6 +70,10 @@ def test_exit_code_is_0_only_while_nothing_needs_a_person(tmp_path: Path, alertm
             pending = [one["pending_restart"] for one in servers if one["pending_restart"]]
             assert pending == [["remoting.connections_max"]]
             invoke(*status, "--wait-for", "servers", code=0)
+            config.write_text(f"{before}\n[remo")
+            found = json.loads(invoke(*status, "--json", code=1).stdout)
+            assert ["has a mistake" in one["waiting"] for one in found["servers"]].count(True) == 1
+            assert [one["kind"] for one in found["concerns"]] == ["settings"]
             config.write_text(before)
 
         master = ready["brokers"][0]

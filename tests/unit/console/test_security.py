@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from broker_trio.console import front, sessions, site
 from broker_trio.console.config import ConsoleAuth, ConsoleConfig, check
+from broker_trio.console.front import Front
 from broker_trio.console.sessions import ConsoleSessions, SignInAttempts
 from broker_trio.model.access.secret import Secret
 from broker_trio.testing.options import read_cluster_secret
@@ -30,6 +31,20 @@ async def test_every_page_needs_a_sign_in(web):
         assert (response.status, response.headers["location"][:8]) == (303, "/sign-in"), key
     assert (await web.get("/readyz")).html == '{"ready":true,"reasons":[],"progress":{}}'
     assert (await web.get("/livez")).status == 200
+
+
+@secured
+async def test_configz_is_only_for_the_consoles_own_host(rocketmq, web):
+    assert rocketmq.nameserver in (await web.get("/configz")).html
+    for header in ("x_forwarded_for", "forwarded"):  # a reverse proxy on the same host
+        assert (await web.get("/configz", **{header: "127.0.0.1"})).status == 403
+    assert (await web.get("/configz", host="rebound.example")).status == 421
+
+
+@secured
+async def test_configz_is_refused_to_another_host(web, monkeypatch):
+    monkeypatch.setattr(Front, "_find_browser", lambda *_: "192.0.2.7")
+    assert (await web.get("/configz")).status == 403
 
 
 @secured

@@ -10,8 +10,9 @@ from broker_trio.namesrv.proxies import ProxyList
 from broker_trio.ops.doctor import certificates
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen, NameserverSeen, ProxySeen
 from broker_trio.ops.security.certificates import Authority
-from broker_trio.proxy.cluster.presence import announce
+from broker_trio.proxy.cluster.presence import announce, describe_proxy
 from broker_trio.remoting.tls import network
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.wire.bodies.facts import HostFacts, ProxyView
 from grafana.src import limits
 from tests.unit.cli.secured import secured
@@ -79,7 +80,7 @@ async def test_a_proxys_heartbeat_tells_when_its_certificates_expire(autojump_cl
     async def ask(_nameserver: str, _code: int, header: object) -> None:
         listed.routes()[0].handle(Mock(), header)
 
-    tls = Mock(expiries=lambda: expiries)
+    header = describe_proxy("p", "p:8081", http_address="", expiries=expiries, file=None)
     with trio.move_on_after(1):
-        await announce(Mock(ask=ask), ["n:9876"], "p", "p:8081", tls, trio.Event())
+        await announce(Mock(ask=ask), AddressList(["n:9876"]), lambda: header, trio.Event())
     assert [expiries] == [view.tls_expiries_s for view in listed.views()]
