@@ -140,7 +140,9 @@ class AdminRequests:
 
         def wiping() -> Slices[Response]:
             before = self._describe_write_perm(header.broker_name)
-            count = yield from self._table.wipe_write_perm(header.broker_name)
+            count = yield from self._table.wipe_write_perm(
+                header.broker_name, is_drain=bool(header.is_drain)
+            )
             if header.moves_keys:
                 self._table.key_queues.set_keyless(header.broker_name, is_keyless=True)
             after = self._describe_write_perm(header.broker_name)
@@ -150,7 +152,7 @@ class AdminRequests:
             return Response(ext=to_ext(result))
 
         result = self._turns.take(request, wiping(), long=self._is_long(header.broker_name))
-        return self._respond_when_saved(result) if header.moves_keys else result
+        return self._respond_when_saved(result) if header.moves_keys or header.is_drain else result
 
     def add_write_perm(
         self, request: Request, header: headers.AddWritePermOfBrokerRequestHeader
@@ -168,16 +170,17 @@ class AdminRequests:
             result = headers.AddWritePermOfBrokerResponseHeader(add_topic_count=count)
             return Response(ext=to_ext(result))
 
+        is_saved = header.moves_keys or header.broker_name in self._table.drained
         result = self._turns.take(request, adding(), long=self._is_long(header.broker_name))
-        return self._respond_when_saved(result) if header.moves_keys else result
+        return self._respond_when_saved(result) if is_saved else result
 
     def _respond_when_saved(self, result: Response | Later) -> Later:
-        """Wait until moved keys are on disk. Otherwise a restart would move them back."""
+        """Wait until a drain and its moved keys are on disk. Otherwise a restart would undo it."""
 
         async def later() -> Response | Parked:
             response = result if isinstance(result, Response) else await result()
             if not await self._key_queue_file.save():
-                text = "changed, but the moved keys are not on disk yet: see the nameserver's log"
+                text = "changed, but that is not on disk yet: see the nameserver's log"
                 raise Refused(ResponseCode.SYSTEM_ERROR, text)
             return response
 

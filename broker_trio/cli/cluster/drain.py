@@ -25,7 +25,7 @@ def drain(*, broker: str, keep_keys: bool, confirmation: Confirmation) -> None:
     """Stop producers from writing to BROKER.
 
     Removes its write permission at every nameserver; consumers keep reading. The broker stays
-    drained until `undrain`, or until it registers a change with the nameservers.
+    drained until `undrain`, also over restarts and failovers.
 
     Its ordering keys go to the other brokers until `undrain`, which is refused while keys have
     unread messages. With --yes this also frees the keys of a broker that is lost for good, and

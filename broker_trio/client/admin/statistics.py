@@ -141,8 +141,8 @@ class Statistics:
     ) -> dict[str, int]:
         """Let producers write to a broker, or not, at every nameserver.
 
-        It lasts until the broker registers a change. Returns the number of changed topics by
-        nameserver. Raises `DoneInPart`.
+        Our nameservers keep it over restarts and failovers, and Apache's until the broker registers
+        a change. Returns the number of changed topics by nameserver. Raises `DoneInPart`.
 
         The broker keeps its ordering keys, whose sends raise meanwhile. With `moves_keys` they go
         to other brokers, until a call with `writable` and `moves_keys` brings them back. That
@@ -170,7 +170,7 @@ class Statistics:
                 address,
                 RequestCode.WIPE_WRITE_PERM_OF_BROKER,
                 WipeWritePermOfBrokerRequestHeader(
-                    broker_name=broker_name, moves_keys=moves_keys or None
+                    broker_name=broker_name, moves_keys=moves_keys or None, is_drain=True
                 ),
             )
             return number_of(response, "wipeTopicCount", 0)

@@ -22,13 +22,13 @@ SAVE_S: Final = 1.0
 
 @final
 class KeyQueueFile:
-    """Loads and saves the `key_queues` and `last_addresses` of a route table."""
+    """Loads and saves the `key_queues`, `last_addresses` and `drained` of a route table."""
 
     def __init__(self, disk: Disk, table: RouteTable) -> None:
         self._disk = disk
         self._table = table
         self._saved = SavedKeyQueues()
-        self._saved_revision = (0, 0, 0)
+        self._saved_revision: tuple[int, int, int, list[str]] = (0, 0, 0, [])
         self._is_failing = False
         self._saving = trio.Lock()
 
@@ -43,6 +43,7 @@ class KeyQueueFile:
         else:
             self._table.key_queues.restore(self._saved)
             self._table.last_addresses.restore(self._saved.addresses)
+            self._table.drained = dict.fromkeys(self._saved.drained)
 
     async def run(self) -> None:
         """Save changes until cancelled."""
@@ -59,7 +60,8 @@ class KeyQueueFile:
     async def _write(self) -> None:
         key_queues = self._table.key_queues
         addresses = self._table.last_addresses
-        revision = (self._table.topics.revision, key_queues.revision, addresses.revision)
+        drained = list(self._table.drained)
+        revision = (self._table.topics.revision, key_queues.revision, addresses.revision, drained)
         if revision == self._saved_revision:
             return
         kept = {}
@@ -67,7 +69,7 @@ class KeyQueueFile:
             kept[name] = key_queues.count_at(name)
             await trio.lowlevel.checkpoint()  # A broker may have thousands of topics.
         saved = msgspec.structs.replace(
-            key_queues.build_saved(kept), addresses=dict(addresses.table)
+            key_queues.build_saved(kept), addresses=dict(addresses.table), drained=drained
         )
         try:
             if saved != self._saved:

@@ -21,7 +21,7 @@ from broker_trio.model.route import QueueData
 from broker_trio.namesrv.routes.topics import TopicTable
 
 KEPT_BROKERS_MAX: Final = 1_024
-"""For the kept and for the keyless brokers. Beyond it, the one that came first is forgotten."""
+"""For the kept, the keyless and the drained brokers. Beyond it, the first one is forgotten."""
 
 
 class PlannedQueues(msgspec.Struct, frozen=True):
@@ -39,6 +39,7 @@ class SavedKeyQueues(msgspec.Struct, frozen=True):
     keyless: list[str] = []
     spare: dict[str, list[str]] = {}  # broker names by topic
     addresses: dict[str, dict[str, int]] = {}  # the table of last_addresses.py
+    drained: list[str] = []  # `RouteTable.drained`
 
 
 @final
@@ -105,7 +106,7 @@ class KeyQueueTable:
         counts = self.count_at(broker_name)
         if counts and counts != self._kept.get(broker_name):
             self._kept[broker_name] = counts
-            _limit_brokers(self._kept)
+            limit_brokers(self._kept)
             self.revision += 1
 
     def release(self, broker_name: str) -> None:
@@ -155,7 +156,7 @@ class KeyQueueTable:
         self._keyless.pop(broker_name, None)
         if is_keyless:
             self._keyless[broker_name] = None
-            _limit_brokers(self._keyless)
+            limit_brokers(self._keyless)
         self.revision += 1
 
     def forget(self, topic: str) -> None:
@@ -185,6 +186,6 @@ class KeyQueueTable:
         self.revision += 1
 
 
-def _limit_brokers(table: dict[str, None] | dict[str, dict[str, int]]) -> None:
+def limit_brokers(table: dict[str, None] | dict[str, dict[str, int]]) -> None:
     while len(table) > KEPT_BROKERS_MAX:
         del table[next(iter(table))]

@@ -19,7 +19,8 @@ old name's address behind for ever. Here the old address goes.
 
 A registration with an unchanged DataVersion only adds missing topics, and leaves known ones as they
 are. For example, a write permission that an operator has wiped stays off until the broker's version
-changes.
+changes. That is RocketMQ's rule, on which `mqadmin` relies. A *drain* is a wipe that lasts: it
+applies to every later registration of the broker name, until the permission is given back.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -34,7 +35,7 @@ from broker_trio.model.topic import DataVersion
 from broker_trio.namesrv.config import RoutesSection
 from broker_trio.namesrv.routes import registration
 from broker_trio.namesrv.routes.intake import SLICE, Prepared, Topics, prepare
-from broker_trio.namesrv.routes.key_queues import KeyQueueTable, PlannedQueues
+from broker_trio.namesrv.routes.key_queues import KeyQueueTable, PlannedQueues, limit_brokers
 from broker_trio.namesrv.routes.last_addresses import LastAddresses
 from broker_trio.namesrv.routes.live import LiveBroker, LiveBrokers
 from broker_trio.namesrv.routes.registration import Registered, Registration, Result, check_count
@@ -53,6 +54,7 @@ class RouteTable:
         self.topics = TopicTable()
         self.live = LiveBrokers()
         self.wiped: set[str] = set()  # broker names whose write permission an operator took away
+        self.drained: dict[str, None] = {}  # broker names, registered or not; the oldest first
         self._write_taken: dict[str, set[str]] = {}  # By broker name: the topics made read-only.
         self.key_queues = KeyQueueTable(self.topics, self._write_taken)
         self.last_addresses = LastAddresses()
@@ -281,6 +283,13 @@ class RouteTable:
             self._write_taken.get(name, set()).difference_update(queues)
             for topic in queues.keys() & (new.mappings.keys() | table.mapped()):
                 table.put_mapping(topic, name, new.mappings.get(topic))
+        self._apply_drain(name, queues)
+
+    def _apply_drain(self, broker_name: str, topics: Iterable[str]) -> None:
+        """Make the topics that a drained broker has just registered read-only."""
+        if broker_name in self.drained:
+            self._change_some(broker_name, list(topics), is_writable=False)
+            self.wiped.add(broker_name)
 
     def _note_key_queues(self, prepared: Prepared) -> None:
         """Report a registration to `key_queues`, before its topics are stored."""
@@ -300,6 +309,7 @@ class RouteTable:
         self._write_taken.get(queue.broker_name, set()).discard(topic)
         if queue.perm & Perm.WRITE:
             self.wiped.discard(queue.broker_name)
+        self._apply_drain(queue.broker_name, [topic])
 
     def _store_live(self, new: Registration, now: float) -> None:
         timeout_s = self._config.heartbeat_timeout_s
@@ -452,8 +462,14 @@ class RouteTable:
         slaves = {key: one for key, one in broker.broker_addrs.items() if one != master}
         return msgspec.structs.replace(broker, broker_addrs={MASTER_ID: master, **slaves})
 
-    def wipe_write_perm(self, broker_name: str) -> Slices[int]:
-        """Make a broker's topics read-only until it registers them anew; return their number."""
+    def wipe_write_perm(self, broker_name: str, *, is_drain: bool = False) -> Slices[int]:
+        """Make a broker's topics read-only, and return their number.
+
+        That lasts until it registers them anew, or with `is_drain` until `add_write_perm`.
+        """
+        if is_drain:
+            self.drained[broker_name] = None
+            limit_brokers(self.drained)
         count = yield from self._change_perms(broker_name, is_writable=False)
         if count:
             self.wiped.add(broker_name)
@@ -465,6 +481,7 @@ class RouteTable:
         RocketMQ sets every topic to read and write. That opens read-only topics, and the table
         then differs from that of a nameserver with which the broker has registered since.
         """
+        self.drained.pop(broker_name, None)
         count = yield from self._change_perms(broker_name, is_writable=True)
         self.wiped.discard(broker_name)
         self._write_taken.pop(broker_name, None)

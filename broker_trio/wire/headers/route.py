@@ -172,10 +172,15 @@ class GetKVListByNamespaceRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class WipeWritePermOfBrokerRequestHeader(Header, frozen=True, kw_only=True):
-    """WIPE_WRITE_PERM_OF_BROKER. `moves_keys` (ours): its ordering keys go to other brokers."""
+    """WIPE_WRITE_PERM_OF_BROKER.
+
+    Ours are `moves_keys`, with which the broker's ordering keys go to other brokers, and
+    `is_drain`, with which the wipe lasts until ADD_WRITE_PERM_OF_BROKER.
+    """
 
     broker_name: str
     moves_keys: bool | None = None
+    is_drain: bool | None = None
 
 
 class WipeWritePermOfBrokerResponseHeader(Header, frozen=True, kw_only=True):

@@ -126,6 +126,20 @@ async def test_keys_of_a_read_only_broker_raise(cluster, kind, how):
             await mq.send("orders", "x", **{kind: next(iter(only_at("broker-b", first)))})
 
 
+async def test_a_drain_and_its_end_outlast_restarts_of_all_servers(cluster):
+    await cluster.create_topic("orders", queues=2)
+    for writable, expected in ((False, {"broker-a"}), (True, BOTH)):
+        async with cluster.connect() as mq:
+            await mq.admin.statistics.let_write("broker-b", writable=writable)
+        for number in range(2):
+            await cluster.restart_nameserver(number)
+        await cluster.restart_broker("broker-b")
+        await trio.sleep(35)
+        async with cluster.connect() as mq:
+            route = await mq.admin.topics.route("orders")
+        assert {queue.broker_name for queue in route.queue_datas if queue.writable} == expected
+
+
 @pytest.mark.parametrize("creator", [{}, {"ordering_key": "k0"}])
 async def test_keys_stay_while_the_first_sends_create_the_topic_broker_by_broker(cluster, creator):
     async with cluster.connect() as mq:

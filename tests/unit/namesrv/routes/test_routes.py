@@ -274,6 +274,24 @@ def test_wipe_lasts_until_the_version_moves(table: RouteTable) -> None:
     assert (perm(table, "A"), table.wiped) == (6, set())
 
 
+def test_drain_outlasts_every_kind_of_registration(table: RouteTable) -> None:
+    table.register(registration("A", "B"), now=0.0)
+    at_once(table.wipe_write_perm("broker-a", is_drain=True))
+    table.register(registration("A", "B", "C", version=V2), now=1.0)
+    assert [perm(table, topic) for topic in "ABC"] == [4, 4, 4]
+    table.unregister("broker-a", MASTER)
+    assert table.wiped == set()  # A broker that is gone raises no alert.
+    table.register(registration("A", "B", "C", addr=OTHER, session=2), now=2.0)
+    table.register_topic(
+        "D", [QueueData(broker_name="broker-a", read_queue_nums=1, write_queue_nums=1, perm=6)]
+    )
+    assert ([perm(table, topic) for topic in "ABCD"], table.wiped) == ([4] * 4, {"broker-a"})
+    at_once(table.add_write_perm("broker-a"))
+    assert [perm(table, topic) for topic in "ABCD"] == [6] * 4
+    table.register(registration("A", "B", addr=OTHER, session=2, version=V2), now=3.0)
+    assert (perm(table, "A"), table.wiped) == (6, set())
+
+
 def test_wipe_of_one_broker_leaves_others(table: RouteTable) -> None:
     """205 touches the queues of its broker only, and counts nothing for an unknown one."""
     table.register(registration("A", "B"), now=0.0)

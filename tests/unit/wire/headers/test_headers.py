@@ -67,6 +67,7 @@ BESIDE_THE_TABLE = {
     "masterAddr",
     "pairAddresses",
     *("keyQueues", "plannedQueues", "ordered", "template", "movesKeys"),  # of key queues
+    "isDrain",  # of a wipe that lasts
     *("below", "nextBelow", "isCut"),  # of a search by key in pages
     *("deadLetter", "attemptsMax"),  # so that a consumer can log each dead letter
     "__ZONE_NAME",
