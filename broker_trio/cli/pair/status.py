@@ -35,6 +35,7 @@ from broker_trio.client.admin.pairs.view import (
     is_lost,
     label,
     label_of_peer,
+    may_be_slow,
     who_sees_master,
 )
 from broker_trio.model.pair import (
@@ -72,9 +73,10 @@ def print_status(
     """
 
     async def fetch_view(cluster: Cluster) -> PairView:
-        return await cluster.admin.stores.add_reports(
-            await cluster.admin.pairs.look(name, replicas)
-        )
+        view = await cluster.admin.pairs.look(name, replicas)
+        if may_be_slow(view):
+            view = await cluster.admin.pairs.look(name, replicas, within_s=cluster.calls.timeout_s)
+        return await cluster.admin.stores.add_reports(view)
 
     view = run(target, fetch_view)
     # Only slaves of an Apache master have responded: this is a migration, and not yet a pair.

@@ -370,6 +370,20 @@ def who_sees_master(view: PairView) -> str:
     return ", and ".join(found)
 
 
+def may_be_slow(view: PairView) -> bool:
+    """Whether a request has timed out only because its server, or this host, may be slow.
+
+    A host that is dead or hangs soon loses its contact with the others, so nobody waits for it.
+    """
+    if not view.timed_out:
+        return False
+    is_slave_late = any(
+        one.follower and one.peer in view.timed_out for one in view.replicas.values()
+    )
+    nobody_responded = not view.replicas and not view.nameservers
+    return is_slave_late or nobody_responded or bool(who_sees_master(view))
+
+
 def _hears_silent_master(view: PairView, nameserver: MemberStatus) -> bool:
     master = nameserver.record and nameserver.record.master
     has_responded = any(kept_of(status).store_id == master for status in view.replicas.values())

@@ -4,12 +4,13 @@ import json
 from itertools import repeat
 
 import msgspec
+import pytest
 import trio
 
 from broker_trio.client.admin.pairs import statuses
 from broker_trio.client.admin.pairs.report import read_view
 from broker_trio.client.admin.pairs.statuses import ask_pair
-from broker_trio.client.errors import TlsRefused
+from broker_trio.client.errors import ClientError, TlsRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.metrics.http import Readiness
 from broker_trio.model.codes import RequestCode
@@ -109,6 +110,25 @@ async def test_only_a_server_that_does_not_even_refuse_has_timed_out(autojump_cl
     async with RemotingClient(pair.connect) as client:
         view = await ask_pair(Calls(client, timeout_s=5), NAMESERVERS, NAME, ADDRESSES.values())
     assert (set(view.silent), view.timed_out) == ({ADDRESSES[A], NAMESERVERS[0]}, {ADDRESSES[A]})
+
+
+@pytest.mark.parametrize(
+    "slow", [[ADDRESSES[A]], [ADDRESSES[B]], [*ADDRESSES.values(), *NAMESERVERS]]
+)
+def test_status_waits_for_a_slow_server_that_is_alive(monkeypatch, slow):
+    """The playbooks' health check gave up after a second, and advised to check DNS."""
+    ask = Calls.ask
+
+    async def ask_slowly(self, address, code, *arguments, within_s=None, **options):
+        is_hasty = code == RequestCode.PAIR_STATUS and within_s <= statuses.STATUS_S_MAX
+        if is_hasty and address in slow:
+            raise ClientError("no response") from TimeoutError()
+        return await ask(self, address, code, *arguments, **options)
+
+    monkeypatch.setattr(Calls, "ask", ask_slowly)
+    run = Run(FakePair().connect, ("-n", ";".join(NAMESERVERS), "--timeout", "60"))
+    status = run.json("pair", "status", NAME)
+    assert (status["silent"], status["whole"]) == ({}, True)
 
 
 def test_json_reports_timeouts_and_a_slave_in_sync(monkeypatch):
