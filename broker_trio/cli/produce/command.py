@@ -12,6 +12,7 @@ as unknown if no attempt does better. So does a line whose send got no response,
 only with --resend-unknown.
 """
 
+import os
 import shlex
 import sys
 from collections.abc import AsyncIterator, Callable
@@ -129,7 +130,8 @@ class SendTally:
             return
         try:
             if self._file is None:
-                self._file = self.rejected.open("xb")
+                flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+                self._file = os.fdopen(os.open(self.rejected, flags, 0o600), "wb")
             self._file.write(data)
             self._file.flush()
         except OSError as error:
@@ -210,7 +212,7 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.option(
     "--rejected",
     type=click.Path(path_type=Path, dir_okay=False),
-    help="A new file for lines that were not stored.",
+    help="A new file for lines that were not stored, which only you can read.",
 )
 @click.option(
     "--resend-unknown",

@@ -87,6 +87,7 @@ def test_a_line_that_is_too_long_is_kept_and_the_next_ones_are_sent(
         "error: 2 stored, 1 refused, 0 not sent, 0 of unknown outcome",
     ]
     assert rejected.read_text() == f"{long}\n"
+    assert rejected.stat().st_mode & 0o777 == 0o600
     bodies = sorted(m.body for found in cluster.messages.values() for m in found)
     assert bodies == [b"four", b"one"]
 
