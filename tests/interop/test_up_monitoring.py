@@ -19,6 +19,7 @@ from grafana.src.alerts import ALERTS
 from grafana.src.dashboards import DASHBOARDS
 from tests.interop.monitored import COMMAND, Monitored, binary, child, wait_until_ready
 from tests.unit.cli.up.real_up import running
+from tests.unit.playbooks.playbooks import ROOT
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
@@ -83,6 +84,8 @@ def test_grafanas_files_lead_to_that_prometheus_and_all_dashboards(tmp_path: Pat
         programs = up.line()["monitoring"]
     settings = configparser.ConfigParser()
     assert settings.read(shlex.split(programs["grafana"]["command"])[-1].removeprefix("--config="))
+    verify = (ROOT / "playbooks/roles/grafana/tasks/verify.yml").read_text()
+    assert f" {shlex.split(programs['grafana']['command'])[0]} cli " in verify, "the role's path"
     server = settings["server"]
     assert programs["grafana"]["url"] == f"http://{server['http_addr']}:{server['http_port']}"
     provisioning = Path(settings["paths"]["provisioning"].strip('"'))

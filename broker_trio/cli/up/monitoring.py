@@ -42,7 +42,8 @@ class UpMonitoring:
             f"--storage.tsdb.path={self.directory}/samples",
             f"--web.listen-address={LOOPBACK}:{self.prometheus_port}",
         ]
-        grafana = ["grafana", "server", f"--homepath={GRAFANA_HOME}"]
+        # Debian's /usr/sbin/grafana is not on a user's path, and splits its arguments again.
+        grafana = [f"{GRAFANA_HOME}/bin/grafana", "server", f"--homepath={GRAFANA_HOME}"]
         grafana += [f"--config={self.directory}/grafana.ini"]
         return {
             "prometheus": {"command": shlex.join(prometheus), "url": _url(self.prometheus_port)},
