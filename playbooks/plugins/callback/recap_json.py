@@ -43,7 +43,7 @@ description: Writes a JSON recap and prevents concurrent runs.
 """
 
 # These playbooks do not change the cluster, so they take no lock.
-READ_ONLY = {"preflight.yml", "status.yml", "support_bundle.yml"}
+READ_ONLY = {"preflight.yml", "restore_drill.yml", "status.yml", "support_bundle.yml"}
 # Nor does drills/heal.yml, which must be able to end a fault while its drill hangs.
 WITHOUT_LOCK = READ_ONLY | {"heal.yml"}
 NOBODY = (

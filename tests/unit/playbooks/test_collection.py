@@ -108,6 +108,15 @@ def test_installed_playbook_respects_the_lock(site_packages: Path, mine: Path, n
 
 
 @pytest.mark.slow
+def test_restore_drill_runs_while_another_run_has_the_lock(site_packages: Path, mine: Path) -> None:
+    lock_path = plugin("callback/recap_json.py").lock_path(mine / "hosts.yml")
+    with Path(lock_path).open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        done = play(site_packages, mine, "broker_trio.cluster.restore_drill", *NO_SSH)
+    assert "plan: restore the newest backup" in done.stdout, done.stdout
+
+
+@pytest.mark.slow
 def test_callback_enabled_by_name_does_not_lock_itself_out(site_packages: Path, mine: Path) -> None:
     enabled = {"ANSIBLE_CALLBACKS_ENABLED": "broker_trio.cluster.recap_json"}
     done = play(site_packages, mine, "broker_trio.cluster.drills.heal", *NO_SSH, **enabled)
