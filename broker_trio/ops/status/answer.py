@@ -8,6 +8,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from broker_trio.client.admin.pairs.report import PairReport
+
 ServerKind = Literal["nameserver", "broker", "proxy"]
 ServerRole = Literal["master", "slave", "learner", ""]
 ConcernKind = Literal[
@@ -44,6 +46,7 @@ class ServerStatus(msgspec.Struct, frozen=True, kw_only=True):
     is_up: bool
     state: str
     broker_name: str = ""
+    is_registered: bool | None = None  # of a broker: a nameserver that responds lists it
     role: ServerRole = ""
     version: str | None = None
     lag_bytes: int | None = None
@@ -125,7 +128,8 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     `groups` and `alerts` are None if they were not asked for, or could not be read. `unread_topics`
     were created by a send, and no group reads them; None if none is known and a master has not
-    reported its own. `is_reached`: a nameserver has responded.
+    reported its own. `is_reached`: a nameserver has responded. `reports` has the raw statuses from
+    which each of `pairs` was judged, for the playbooks' own checks.
     """
 
     is_healthy: bool
@@ -139,6 +143,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     unread_topics: tuple[str, ...] | None = None
     alerts: tuple[FiringAlert, ...] | None = None
     concerns: tuple[Concern, ...] = ()
+    reports: tuple[PairReport, ...] = ()
 
     @property
     def pending_restarts(self) -> tuple[ServerStatus, ...]:

@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from broker_trio.client.admin.pairs.report import PairReport
 from broker_trio.model.plurals import counted
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.diagnosis.causes import command
@@ -47,7 +48,8 @@ def judge_status(
     can_forget = not expected and any(
         one.facts is not None and one.facts.departed is not None for one in seen.nameservers
     )
-    for name in list_broker_names(seen, expected):
+    names = list_broker_names(seen, expected)
+    for name in names:
         replicas = [one for one in servers if one.broker_name == name]
         pair, concern = judge_broker_name(seen, name, replicas)
         pairs.append(pair)
@@ -78,6 +80,7 @@ def judge_status(
         unread_topics=topics if topics or _knows_all_topics(seen, pairs) else None,
         alerts=seen.alerts,
         concerns=tuple(concerns),
+        reports=tuple(PairReport.of(view) for view in seen.pairs if view.broker_name in names),
     )
 
 

@@ -145,7 +145,12 @@ def _list_replicas(
             error = response.error if response else view.silent.get(address)
             problem = _describe_silence(address, error) if error else UNREGISTERED
             server = _build_dead("broker", replica, address, problem)
-        yield replace(server, broker_name=name, host=hosts.get(replica) or server.host)
+        yield replace(
+            server,
+            broker_name=name,
+            host=hosts.get(replica) or server.host,
+            is_registered=response is not None and response.broker_id is not None,
+        )
 
 
 def _find_replicas(

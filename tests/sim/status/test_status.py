@@ -258,6 +258,19 @@ async def test_only_a_completed_backup_has_an_age(cluster):
     assert await report(end=9, taken_ms=taken_ms) == (True, 100)  # Later rounds have failed.
 
 
+@simulated(13)
+async def test_json_has_the_statuses_by_which_playbooks_judge_a_loss(world):
+    cluster = await start_pair(world)
+    await kill(cluster, "b1")
+    status = await wait_for_status(cluster, lambda one: not one.servers[-1].is_registered)
+    assert [one.is_registered for one in status.servers] == [None, None, None, True, False]
+    (report,) = read_status(json.dumps(status_to_json(status))).reports
+    view = report.to_view()
+    assert (view.broker_name, view.master.replica_id, len(view.nameservers)) == ("pair", 1, 3)
+    assert list(view.silent_replicas.values()) == ["pair/2"]
+    assert view.integrity.keys() == view.replicas.keys()
+
+
 @simulated(12)
 async def test_servers_of_the_previous_release_leave_backups_and_restarts_unknown(
     world, monkeypatch

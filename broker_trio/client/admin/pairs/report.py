@@ -4,11 +4,12 @@ The Ansible playbooks run that command on a host of the cluster, because only su
 the pair. During an upgrade that host has another release, whose rules may differ. But the command
 also prints the raw statuses of the replicas and nameservers. `read_view` returns
 those as a `PairView`, which the playbooks then judge by the rules of their own release.
+`status --json` has the same statuses for every broker name.
 """
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Annotated
+from typing import Annotated, Self
 
 import msgspec
 
@@ -17,7 +18,7 @@ from broker_trio.model.pair import MemberStatus
 from broker_trio.wire.integrity import IntegrityReport
 
 
-class _Report(msgspec.Struct):
+class PairReport(msgspec.Struct):
     """The raw statuses in `pair status --json`. The verdict that the host added is not read.
 
     Each dict is keyed by host:port. `classic` has the slaves of an Apache master, and `integrity`
@@ -42,19 +43,36 @@ class _Report(msgspec.Struct):
             if address not in self.replicas or self.replicas[address].kept is None:
                 raise ValueError(f"the state of the replica at {address} is missing")
 
+    @classmethod
+    def of(cls, view: PairView) -> Self:
+        """Keep the statuses of a view. Reports on the stores of single brokers are left out."""
+        return cls(
+            broker_name=view.broker_name,
+            replicas=view.replicas,
+            nameservers=view.nameservers,
+            classic=dict(view.classic),
+            silent=view.silent,
+            integrity={at: one for at, one in view.integrity.items() if at in view.replicas},
+            tls_refused=view.tls_refused,
+            timed_out=view.timed_out,
+            nameserver_count=view.nameserver_count,
+        )
+
+    def to_view(self, hosts: Mapping[str, str] = MappingProxyType({})) -> PairView:
+        return PairView(
+            broker_name=self.broker_name,
+            replicas=self.replicas,
+            nameservers=self.nameservers,
+            silent=self.silent,
+            nameserver_count=self.nameserver_count,
+            classic=self.classic,
+            integrity=self.integrity,
+            tls_refused=self.tls_refused,
+            timed_out=self.timed_out,
+            hosts=hosts,
+        )
+
 
 def read_view(text: str | bytes, hosts: Mapping[str, str] = MappingProxyType({})) -> PairView:
     """Return the view in this JSON, with these `hosts`. Raises `msgspec.DecodeError`."""
-    report = msgspec.json.decode(text, type=_Report)
-    return PairView(
-        broker_name=report.broker_name,
-        replicas=report.replicas,
-        nameservers=report.nameservers,
-        silent=report.silent,
-        nameserver_count=report.nameserver_count,
-        classic=report.classic,
-        integrity=report.integrity,
-        tls_refused=report.tls_refused,
-        timed_out=report.timed_out,
-        hosts=hosts,
-    )
+    return msgspec.json.decode(text, type=PairReport).to_view(hosts)
