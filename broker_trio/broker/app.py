@@ -47,7 +47,7 @@ from broker_trio.broker.metrics.remoting_samples import remoting_samples
 from broker_trio.broker.metrics.samples import broker_samples, process_samples, recovery_samples
 from broker_trio.broker.metrics.timer_samples import timer_samples
 from broker_trio.broker.pair.stream.keys import PairKeys, checked
-from broker_trio.broker.pairing import Pairing
+from broker_trio.broker.pairing import Pairing, pair_settings
 from broker_trio.broker.registrar import Registrar
 from broker_trio.metrics import http
 from broker_trio.metrics.collector import Identity, MetricsCollector, Sample
@@ -64,6 +64,7 @@ from broker_trio.remoting.dispatch import Session
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.config_file import Addresses, ConfigFile, FileFollower, FollowedList
 from broker_trio.runtime.network import is_local, resolve
 from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network, ReadFile
@@ -141,14 +142,15 @@ class BrokerApp:
         self._network = self.tls
         self._entropy = entropy
         self._config = config
+        self._peers = AddressList(_list_peers(config))
         self.follower = FileFollower(
             config_file,
             nameservers=FollowedList(
-                lambda wanted: wanted.nameservers,
-                lambda: config.nameservers,
+                lambda wanted: tuple(dict.fromkeys(wanted.nameservers)),
+                self._list_nameservers,
                 self._take_nameservers,
             ),
-            peers=FollowedList(_list_peers, lambda: _list_peers(config), self._take_peers),
+            peers=FollowedList(_list_peers, lambda: self._peers.addresses, self._take_peers),
         )
         self._process_id = process_id
         self._resolve = resolve
@@ -159,8 +161,10 @@ class BrokerApp:
         self._http_opening = trio.Lock()
         self._work = LongWork(clock, config.replication.replica_id)
         self._listeners_closed = trio.Event()
-        self._other_replica = OtherReplica(config, disk, self.tls, entropy, self.pair_keys)
-        self._balancer = BalancerWatch(config, self.is_master)
+        self._other_replica = OtherReplica(
+            config, disk, self.tls, entropy, self.pair_keys, self._peers
+        )
+        self._balancer = BalancerWatch(config, self._peers, self.is_master)
 
     async def run(
         self, stopping: trio.Event, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -221,13 +225,26 @@ class BrokerApp:
             await self._stop(parts, file_scrub)
             nursery.cancel_scope.cancel()
 
-    def _take_nameservers(self, nameservers: Addresses) -> str:
-        """See `FollowedList.take`."""
-        return "a broker takes it only at its start"
+    def _list_nameservers(self) -> Addresses:
+        return self._config.nameservers if self.parts is None else self.parts.nameservers.addresses
 
-    def _take_peers(self, peers: Addresses) -> str:
+    async def _take_nameservers(self, nameservers: Addresses) -> str:
+        """See `FollowedList.take`. Only in a pair does the list define a majority."""
+        parts = self.parts
+        assert parts is not None
+        if parts.pairing is None:
+            parts.nameservers.replace(nameservers)
+        elif obstacle := await parts.pairing.list_changes.take_nameservers(nameservers):
+            return obstacle
+        self.access.replace_nameservers(nameservers)
+        return ""
+
+    async def _take_peers(self, peers: Addresses) -> str:
         """See `FollowedList.take`."""
-        return "a broker takes it only at its start"
+        assert self.parts is not None
+        if self.parts.pairing is None or not peers:
+            return "a broker joins or leaves a pair only at its start"
+        return await self.parts.pairing.list_changes.take_peers(peers)
 
     async def _follow_pair_address(self, pairing: Pairing, registrar: Registrar) -> None:
         """Register the pair's load balancer address or floating address while that works."""
@@ -385,7 +402,9 @@ class BrokerApp:
             network=self._network,
             entropy=self._entropy,
             config=self._config,
-            address=self.address,
+            settings=pair_settings(
+                self._config, self.address, peers=self._peers, nameservers=parts.nameservers
+            ),
             keys=self.pair_keys,
             sign=self.access.cluster_identity.sign,
             client=client,

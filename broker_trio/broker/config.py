@@ -185,10 +185,6 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
         """The addresses of all other replicas."""
         return (self.peer, *self.others)
 
-    @property
-    def learners_step_in(self) -> bool:
-        return bool(self.others) and self.takeover == "auto" and self.mode == "sync"
-
 
 class ClassicSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Replication with an Apache broker: as its slave, or as the master of an Apache slave.

@@ -56,6 +56,7 @@ from broker_trio.broker.timers.service import TimerService
 from broker_trio.model.addresses import neighbour
 from broker_trio.model.hosts import decode_host
 from broker_trio.remoting.client import RemotingClient
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.config_file import ConfigFile
 from broker_trio.runtime.pauses.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
@@ -81,6 +82,7 @@ class BrokerCore:
     ) -> None:
         self.store = store
         self._client = client
+        self.nameservers = AddressList(config.nameservers)  # in force; the file may change them
         self._holders: list[TableHolder] = []
         self._late_tables: list[LateTable] = []
         self.role = BrokerRole(store, config)
@@ -213,7 +215,7 @@ class BrokerCore:
             clock,
             entropy,
             self.identity,
-            config.nameservers,
+            self.nameservers,
             interval_s=config.register_interval_s,
         )
         self.announcer = Announcer(self.registrar)
@@ -248,7 +250,7 @@ class BrokerCore:
 
     def _build_starts(self, clock: Clock, config: BrokerConfig) -> None:
         """Create the parts that know where groups begin to consume, and what they have not read."""
-        self._lookup = RouteLookup(self._client, config.nameservers)
+        self._lookup = RouteLookup(self._client, self.nameservers)
         self._wanted = WantedMessages(
             queues=self.store.queues,
             topics=self.topics,

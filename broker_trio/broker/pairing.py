@@ -21,6 +21,7 @@ from broker_trio.broker.failover.rules import FailoverSettings
 from broker_trio.broker.failover.survey import ask_log_range
 from broker_trio.broker.integrity.other_replica import OtherReplica
 from broker_trio.broker.pair.lease import Lease
+from broker_trio.broker.pair.list_changes import ListChanges
 from broker_trio.broker.pair.machine import Machine, Timing
 from broker_trio.broker.pair.registration import PairRegistration
 from broker_trio.broker.pair.replica import PairReplica, PairSettings
@@ -48,31 +49,44 @@ from broker_trio.model.progress import WorkProgress
 from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
 from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
 from broker_trio.store.space import SpacePolicy
 from broker_trio.store.store import Store
 
 
-async def open_replica(
-    config: BrokerConfig, address: str, store: Store, clock: Clock, disk: Disk, entropy: Entropy
-) -> PairReplica:
-    """Create the replica of a recovered store. Raises `StoreCorrupt`, `StoreFailed`."""
+def pair_settings(
+    config: BrokerConfig, address: str, *, peers: AddressList, nameservers: AddressList
+) -> PairSettings:
     pair = config.replication
-    settings = PairSettings(
+    return PairSettings(
         broker_name=config.broker_name,
         replica_id=pair.replica_id,
         address=address,
-        peer=pair.peer,
-        others=pair.others,
-        nameservers=tuple(config.nameservers),
+        peers=peers,
+        nameservers=nameservers,
         first_role=pair.role,
         mode=pair.mode,
         restore_after_s=pair.restore_after_ms / 1_000,
+        is_automatic=pair.takeover == "auto",
     )
+
+
+async def open_replica(
+    pair: ReplicationSection,
+    settings: PairSettings,
+    store: Store,
+    clock: Clock,
+    disk: Disk,
+    entropy: Entropy,
+) -> PairReplica:
+    """Create the replica of a recovered store. Raises `StoreCorrupt`, `StoreFailed`."""
     kept = await open_state(store, disk, entropy, early=pair.mode == "sync" and not store.is_sync)
     timing = Timing(pair.lease_ms / 1_000, pair.heartbeat_ms / 1_000)
-    machine = Machine(kept, timing, settings.nameservers, has_learner=bool(pair.others))
+    machine = Machine(
+        kept, timing, settings.nameservers.addresses, has_learner=settings.has_learner
+    )
     return PairReplica(machine, clock, disk, store.log, settings, store.retention.describe_disk)
 
 
@@ -87,7 +101,6 @@ def failover_settings(pair: ReplicationSection) -> FailoverSettings:
         may_degrade=pair.alone == "go_on",
         lag_max_messages=pair.takeover_lag_max_messages,
         slave_silent_s=pair.slave_timeout_ms / 1_000 * 2 / 3,
-        learners_step_in=pair.learners_step_in,
     )
 
 
@@ -104,6 +117,8 @@ class Pairing:
     autopilot: Autopilot | None
     client: RemotingClient
     registration: PairRegistration
+    lease: Lease
+    list_changes: ListChanges
 
     @classmethod
     async def open(
@@ -114,7 +129,7 @@ class Pairing:
         network: TlsNetwork,
         entropy: Entropy,
         config: BrokerConfig,
-        address: str,
+        settings: PairSettings,
         keys: PairKeys,
         sign: Sign,
         client: RemotingClient,
@@ -128,9 +143,9 @@ class Pairing:
         serve_repair: ServeRepair,
         other_replica: OtherReplica,
     ) -> "Pairing":
-        """Call this once store and tables are loaded, before clients can connect to `address`."""
+        """Call this once store and tables are loaded, before clients can connect."""
         pair = config.replication
-        role = await open_replica(config, address, store, clock, disk, entropy)
+        role = await open_replica(pair, settings, store, clock, disk, entropy)
         other_replica.attach_role(role)
         streaming = Streaming(
             heartbeat_s=pair.heartbeat_ms / 1_000,
@@ -140,14 +155,12 @@ class Pairing:
             gap_bytes_max=pair.gap_bytes_max,
         )
         who = Who(config.cluster_name, config.broker_name, pair.replica_id, role.store_id)
-        peers = [neighbour(address, HA_OFFSET) for address in role.settings.peers]
         replication = Replication(
             store, role, tables, schedule, clock, disk, network, entropy, streaming=streaming,
-            saver=saver, who=who, keys=keys, peers=peers,
-            releases=PeerReleases(client, config.broker_name, role.settings.peers),
+            saver=saver, who=who, keys=keys, peers=settings.peers,
+            releases=PeerReleases(client, config.broker_name, settings.peers),
             flush_timeout_s=config.store.flush_timeout_ms / 1_000,
             forwards_sends=pair.takeover == "auto", serve_repair=serve_repair,
-            learners_step_in=pair.learners_step_in,
             listen=pair.listen or neighbour(config.listen, HA_OFFSET),
         )  # fmt: skip
         role.attach(replication)
@@ -160,12 +173,11 @@ class Pairing:
         )  # fmt: skip
         autopilot = None
         if pair.takeover == "auto":
-            settings = failover_settings(pair)
             autopilot = Autopilot(
                 role,
                 replication,
                 store.log,
-                settings,
+                failover_settings(pair),
                 retention=store.retention,
                 clock=clock,
                 disk=disk,
@@ -182,7 +194,12 @@ class Pairing:
             list_work=list_work,
         )
         registration = PairRegistration(role, replication.slave, clock)
-        return cls(role, replication, service, requests, clock, autopilot, client, registration)
+        lease = Lease(role, client, clock)
+        list_changes = ListChanges(role, lease, clock, requests.replace_slave)
+        return cls(
+            role, replication, service, requests, clock, autopilot, client, registration, lease,
+            list_changes,
+        )  # fmt: skip
 
     def join(self, role: BrokerRole, registrar: Registrar, held: HeldPulls) -> None:
         """Make the broker's features, its held pulls and its registration follow the role."""
@@ -244,7 +261,7 @@ class Pairing:
         """Return the tasks that run as long as the broker. They start before it listens."""
         always = (
             *self.replication.services(),
-            Lease(self.replica, self.client, self.clock).run,
+            self.lease.run,
             self.registration.run,
         )
         return always if self.autopilot is None else (*always, self.autopilot.run)

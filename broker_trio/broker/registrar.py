@@ -31,6 +31,7 @@ from broker_trio.model.key_queues import is_for_ordered_messages
 from broker_trio.model.route import MASTER_ID, Perm, QueueData, TopicRouteData
 from broker_trio.model.topic import DataVersion, TopicConfig
 from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.addresses.lookups import explain_timeout
 from broker_trio.runtime.seams import Clock, Entropy
 from broker_trio.runtime.slices import Slices, in_slices
@@ -119,7 +120,7 @@ class Registrar:
         clock: Clock,
         entropy: Entropy,
         identity: BrokerIdentity,
-        nameservers: tuple[str, ...],
+        nameservers: AddressList,
         *,
         interval_s: float = INTERVAL_S,
     ) -> None:
@@ -130,12 +131,22 @@ class Registrar:
         self._entropy = entropy
         self._identity = identity
         self._interval_s = interval_s
-        self._links = {address: _NameserverLink(address) for address in dict.fromkeys(nameservers)}
+        self._nameservers = nameservers
+        self._links = {address: _NameserverLink(address) for address in nameservers.addresses}
         self._changes = 0
         self._why_withheld = ""
         self._encoded: _Table | None = None
         self._encoding = trio.Lock()
         topics.on_change.append(self._note_topic_change)
+        nameservers.on_change.append(self._follow_list)
+
+    def _follow_list(self) -> None:
+        before = self._links
+        addresses = self._nameservers.addresses
+        self._links = {one: before.get(one) or _NameserverLink(one) for one in addresses}
+        for address, link in before.items():
+            if address not in addresses:
+                self._record_attempt(link, self._changes)  # Nobody is to wait for it any longer.
 
     @property
     def statuses(self) -> list[NameserverStatus]:
@@ -199,17 +210,16 @@ class Registrar:
         """Register until cancelled; started once each nameserver was asked, or after 3 s."""
         first = [link.attempted for link in self._links.values()]  # attempts replace the event
         async with trio.open_nursery() as nursery:
-            for link in self._links.values():
-                nursery.start_soon(self._keep, link)
+            nursery.start_soon(self._nameservers.run_for_each, self._keep, self._client.drop)
             with trio.move_on_after(FIRST_ROUND_S):
                 for attempted in first:
                     await attempted.wait()
             task_status.started()
             await trio.sleep_forever()
 
-    async def _keep(self, link: _NameserverLink) -> None:
+    async def _keep(self, address: str) -> None:
         failures = rounds = 0
-        while True:
+        while link := self._links.get(address):
             link.wake = trio.Event()
             if await self._register(link):
                 failures = 0

@@ -12,6 +12,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.route import TopicRouteData
 from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.wire.bodies.route import decode_route
 from broker_trio.wire.frames.command import Command
 
@@ -20,16 +21,22 @@ from broker_trio.wire.frames.command import Command
 class RouteLookup:
     """Asks one nameserver after the other, beginning with those that responded last time."""
 
-    def __init__(self, client: RemotingClient, nameservers: tuple[str, ...]) -> None:
+    def __init__(self, client: RemotingClient, nameservers: AddressList) -> None:
         self._client = client
-        self.nameservers = list(nameservers)
+        self._listed = nameservers
+        self.nameservers = list(nameservers.addresses)
+        nameservers.on_change.append(self._follow_list)
+
+    def _follow_list(self) -> None:
+        self.nameservers = list(self._listed.addresses)
 
     async def find(self, topic: str, within_s: float) -> TopicRouteData | None:
         """Return the topic's route, or None if no nameserver that responds in time has one."""
-        for address in list(self.nameservers):
+        addresses = list(self.nameservers)
+        for address in addresses:
             command = Command(RequestCode.GET_ROUTEINFO_BY_TOPIC, ext={"topic": topic})
             try:
-                with trio.fail_after(within_s / len(self.nameservers)):
+                with trio.fail_after(within_s / len(addresses)):
                     response = await self._client.call(address, command)
                 if response.code == ResponseCode.SUCCESS:
                     return decode_route(response.body, response.serialize)

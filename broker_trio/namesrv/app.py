@@ -103,7 +103,7 @@ class NameserverApp:
             config_file,
             nameservers=FollowedList(
                 lambda wanted: wanted.witness.others,
-                lambda: config.witness.others,
+                lambda: self.epoch_service.others.addresses,
                 self._take_others,
             ),
         )
@@ -205,7 +205,10 @@ class NameserverApp:
 
     def _take_others(self, others: Addresses) -> str:
         """See `FollowedList.take`."""
-        return "a nameserver takes it only at its start"
+        obstacle = self.epoch_service.take_others(others)
+        if not obstacle:
+            self.access.replace_nameservers(others)
+        return obstacle
 
     def list_clients(self) -> list[tuple[Session, str]]:
         """List the connections for `ReportedServer`. Clients send no id to a nameserver."""

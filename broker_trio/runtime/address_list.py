@@ -10,14 +10,23 @@ AddressWork = Callable[[str], Awaitable[None]]
 
 @final
 class AddressList:
-    """Addresses that may be replaced while a server runs, such as its nameservers."""
+    """Addresses that may be replaced while a server runs, such as its nameservers.
+
+    An address counts once, however often it is given. `replace` calls the hooks in `on_change`.
+    """
 
     def __init__(self, addresses: Iterable[str]) -> None:
-        self.addresses = tuple(addresses)
+        self.addresses = tuple(dict.fromkeys(addresses))
+        self.on_change: list[Callable[[], None]] = []
         self._changed = trio.Event()
 
     def replace(self, addresses: Iterable[str]) -> None:
-        self.addresses = tuple(addresses)
+        before = self.addresses
+        self.addresses = tuple(dict.fromkeys(addresses))
+        if self.addresses == before:
+            return
+        for hook in self.on_change:
+            hook()
         self._changed.set()
         self._changed = trio.Event()
 

@@ -12,7 +12,7 @@ taken only from bytes that two polls in a row have read, and not from a file tha
 """
 
 import hashlib
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, NamedTuple, TypeVar, final
 
@@ -59,12 +59,12 @@ class FollowedList(Generic[S]):
     """A list of addresses that a running server takes from its file.
 
     `take` puts a list in force and returns "", or returns why it declines. A declined list is
-    offered again at each poll.
+    offered again at each poll. `take` is async if it must ask other servers first.
     """
 
     in_file: Callable[[S], Addresses]
     in_force: Callable[[], Addresses]
-    take: Callable[[Addresses], str]
+    take: Callable[[Addresses], str | Awaitable[str]]
 
 
 class FileReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -149,12 +149,13 @@ class FileFollower(Generic[S]):
             is_settled = polled.sha256 == before.sha256
             if is_settled and polled.config is not None:
                 self._last_settled = polled.config
-                self._offer(polled)
+                await self._offer(polled)
 
-    def _offer(self, reading: _Reading[S]) -> None:
+    async def _offer(self, reading: _Reading[S]) -> None:
         declined = {}
         for name, wanted in self._find_new_lists(reading).items():
-            reason = self._lists[name].take(wanted)
+            taking = self._lists[name].take(wanted)
+            reason = taking if isinstance(taking, str) else await taking
             if not reason:
                 log.info("settings.list_taken", list=name, addresses=";".join(wanted))
                 continue

@@ -17,6 +17,7 @@ from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.pair import Fitness, MemberStatus
 from broker_trio.namesrv.pairs.probing import ReplicaProbes
 from broker_trio.namesrv.pairs.sightings import REPLICAS_MAX, Sightings
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.sim.clock import SimClock
 from broker_trio.sim.simulate import simulate
 from broker_trio.wire.bodies import pair as bodies
@@ -80,7 +81,7 @@ def judge_as_replica(own, peer, others, nameservers):
     """`own` is a true status, from which the replica's state is taken."""
     state, count = own.kept, len(nameservers)
     responses = [fitness.AgedStatus(0.5, one) for one in nameservers]
-    peers = Peers([str(number) for number in range(len(others))])
+    peers = Peers(AddressList(str(number) for number in range(len(others))))
     for number, status in enumerate(others):
         peers.note(str(number), status)
     situation = rules.Situation(

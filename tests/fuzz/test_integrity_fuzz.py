@@ -21,6 +21,7 @@ from broker_trio.broker.pair.stream.refusals import RefusedPeerError
 from broker_trio.broker.tables.table_checksum import HEAD_BYTES, HEAD_FORMAT, check_text
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.ops.integrity.texts import describe_store, list_finding_lines
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store import snapshot
 from broker_trio.store.checksums.files import checksum_path
@@ -247,7 +248,9 @@ def make_forging_peer(rng, store, forgeries):
             raise PeerUnavailableError(str(error)) from error
 
     config = BrokerConfig(store=CONFIG)
-    peer = OtherReplica(config, disk=None, network=None, entropy=None, keys=None)
+    peer = OtherReplica(
+        config, disk=None, network=None, entropy=None, keys=None, peers=AddressList([""])
+    )
     peer.attach_role(SimpleNamespace(epochs=[], peer=""))
     peer._ask = ask
     return peer

@@ -29,6 +29,7 @@ from broker_trio.remoting.connection import PEER_LEFT, Connection
 from broker_trio.remoting.proxy_header import receive_header
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.remoting.stats import RemotingStats
+from broker_trio.runtime.address_list import AddressList
 
 POLL_S: Final = 0.25
 CHECK_VALID_S: Final = 35.0  # some balancers check only every 30 s by default
@@ -106,9 +107,11 @@ async def _read_client(stream: trio.abc.Stream, balancer: str) -> str:
 class BalancerWatch:
     """Follows the balancer's health checks, the probes through it, and this replica's role."""
 
-    def __init__(self, config: BrokerConfig, is_master: Callable[[], bool]) -> None:
+    def __init__(
+        self, config: BrokerConfig, peers: AddressList, is_master: Callable[[], bool]
+    ) -> None:
         self._settings = config.balancer
-        self._probe = BalancerProbe(config, is_master)
+        self._probe = BalancerProbe(config, peers, is_master)
         self._log_limit = LogLimit(interval_s=60.0)
         self._is_master = is_master
         self._checked_at = float("-inf")

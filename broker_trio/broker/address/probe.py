@@ -19,6 +19,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import MemberStatus, target_problem
 from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.wire.bodies.pair import Naming
 
 INTERVAL_S: Final = 5.0
@@ -36,11 +37,14 @@ class BalancerProbe:
     from a balancer that works for clients.
     """
 
-    def __init__(self, config: BrokerConfig, is_master: Callable[[], bool]) -> None:
+    def __init__(
+        self, config: BrokerConfig, peers: AddressList, is_master: Callable[[], bool]
+    ) -> None:
         self.reached_at = float("-inf")
         self.problem = NOT_TRIED
         self.is_conclusive = False
         self._config = config
+        self._peers = peers
         self._is_master = is_master
 
     async def run(self, client: RemotingClient, is_checking: Callable[[], bool]) -> None:
@@ -56,7 +60,7 @@ class BalancerProbe:
     async def _find_problem(self, client: RemotingClient) -> str:
         problem = await self._probe(client)
         if problem and self._is_master():
-            for address in self._config.replication.peers:
+            for address in self._peers.addresses:
                 if await self._has_slave_succeeded(client, address):
                     return ""
         return problem

@@ -136,7 +136,7 @@ class Autopilot:
         self._machine = replica.machine
         self._replication = replication
         self._log = commit_log
-        self._settings = settings
+        self._started_settings = settings
         self._clock = clock
         now = clock.monotonic()
         idle_s = SILENT_BEATS * replica.machine.timing.heartbeat_s
@@ -165,7 +165,7 @@ class Autopilot:
         self._not_ahead_at = now
         self._not_behind_at = now
         self._pause_changed_at = NEVER
-        self._reported = {address: Reported() for address in replica.settings.peers}
+        self._reported = {address: Reported() for address in replica.settings.peers.addresses}
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
         self._logged_network = Fitness.ABLE
@@ -176,6 +176,18 @@ class Autopilot:
             if rules.is_failover(self._machine.state) and not proposed.is_switchover:
                 self.proposed = ProposedAction(proposed.epoch, "takeover", None)
         replica.on_change.append(self._note_role_change)
+        replica.settings.peers.on_change.append(self._follow_peers)
+
+    @property
+    def _settings(self) -> FailoverSettings:
+        return self._started_settings._replace(
+            learners_step_in=self._replica.settings.learners_step_in,
+            is_pair=self._replica.peers.is_pair,
+        )
+
+    def _follow_peers(self) -> None:
+        addresses = self._replica.settings.peers.addresses
+        self._reported = {one: self._reported.get(one, Reported()) for one in addresses}
 
     def attach(self, forwarding: ClientForwarding) -> None:
         """Call this once, before the autopilot runs. Forwarding is built after it."""
@@ -254,6 +266,8 @@ class Autopilot:
         learners = []
         for status in self._list_statuses(now):
             if status.kept is None or status.kept.store_id in self._replica.members:
+                continue
+            if self._replica.against_joining(status.kept.store_id):
                 continue
             follower = self._replication.followers.table.get(status.kept.store_id)
             keeps_up = follower is not None and self._slave.keeps_up(follower, now)

@@ -67,6 +67,7 @@ class FailoverSettings(NamedTuple):
     lag_max_messages: int = -1
     slave_silent_s: float = SLAVE_SILENT_S
     learners_step_in: bool = False
+    is_pair: bool = False  # only one other replica is listed, so it is a member whatever its id
 
 
 class Learner(NamedTuple):
@@ -545,7 +546,7 @@ def against_member(status: MemberStatus, settings: FailoverSettings, who: str) -
         return f"{who}'s disk is full"
     # Such a third replica would count as a copy, but would never replace its master.
     is_passive = status.failover is None or len(status.peers) == 1
-    if is_passive and status.replica_id > PAIR_IDS_MAX:
+    if is_passive and status.replica_id > PAIR_IDS_MAX and not settings.is_pair:
         return f'{who} needs replication.others and takeover = "auto"'
     return ""
 

@@ -11,6 +11,7 @@ forgets a broker when such a connection closes.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -62,11 +63,23 @@ class Survey:
         self._clock = clock
         self._on_response = on_response
         self._build_report = build_report
-        self._nameservers = tuple(dict.fromkeys(settings.nameservers))
-        self._last = dict.fromkeys((*settings.peers, *self._nameservers), Surveyed())
-        self._last_response = dict.fromkeys(self._last, Surveyed(clock.monotonic()))
+        self._last: dict[str, Surveyed] = {}
+        self._last_response: dict[str, Surveyed] = {}
         self._needed = trio.Event()
         self._needed_since = NEVER
+        self._follow_lists()
+        settings.peers.on_change.append(self._follow_lists)
+        settings.nameservers.on_change.append(self._follow_lists)
+
+    @property
+    def _nameservers(self) -> tuple[str, ...]:
+        return self._settings.nameservers.addresses
+
+    def _follow_lists(self) -> None:
+        addresses = (*self._settings.peers.addresses, *self._nameservers)
+        unasked = Surveyed(self._clock.monotonic())
+        self._last = {one: self._last.get(one, Surveyed()) for one in addresses}
+        self._last_response = {one: self._last_response.get(one, unasked) for one in addresses}
 
     def of_replica(self, address: str, now: float) -> Surveyed:
         """Return the last outcome for another replica, or an empty one if that is stale."""
@@ -112,11 +125,13 @@ class Survey:
 
     async def run(self, client: RemotingClient) -> None:
         """Ask until cancelled."""
+        poll_nameserver = partial(self._poll_nameserver, client)
+        poll_replica = partial(self._poll_replica, client)
         async with trio.open_nursery() as nursery:
-            for address in self._nameservers:
-                nursery.start_soon(self._poll_nameserver, client, address)
-            for address in self._settings.peers:
-                nursery.start_soon(self._poll_replica, client, address)
+            nursery.start_soon(
+                self._settings.nameservers.run_for_each, poll_nameserver, client.drop
+            )
+            nursery.start_soon(self._settings.peers.run_for_each, poll_replica, client.drop)
 
     async def _poll_replica(self, client: RemotingClient, address: str) -> None:
         while True:
@@ -143,13 +158,16 @@ class Survey:
         try:
             with trio.fail_after(FRESH_S):
                 found = Surveyed(sent, await ask(client, address, RequestCode.PAIR_STATUS, naming))
-            self._last_response[address] = found
         except Unreachable as error:
             is_refused = isinstance(error.__cause__, ConnectionRefusedError)
             found = Surveyed(sent, refused=is_refused, problem=str(error))
         except (Refused, RemoteProtocolError, trio.TooSlowError) as error:
             found = Surveyed(sent, problem=str(error) or f"no response within {FRESH_S:g} s")
             await client.drop(address)
+        if address not in self._last:  # It has just left its list.
+            return
+        if found.status is not None:
+            self._last_response[address] = found
         self._last[address] = found
         self._on_response()
 

@@ -37,6 +37,7 @@ from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import DurableState, Epoch, EpochStart, with_epoch
 from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.seams import Disk, Entropy
 from broker_trio.store.checksums.chunks import LogChunk
 from broker_trio.store.checksums.pages import PAGE_SPAN, decode_pages
@@ -75,6 +76,7 @@ class OtherReplica:
         network: TlsNetwork,
         entropy: Entropy,
         keys: PairKeys,
+        peers: AddressList,
     ) -> None:
         pair = config.replication
         self._config = config
@@ -82,6 +84,7 @@ class OtherReplica:
         self._network = network
         self._entropy = entropy
         self._keys = keys
+        self._peers = peers
         self._who = Who(config.cluster_name, config.broker_name, pair.replica_id, ANY_STORE_ID)
         self._was_asked = trio.Event()
         self._serving = trio.CancelScope()
@@ -148,9 +151,8 @@ class OtherReplica:
 
     def list_addresses(self) -> list[str]:
         """Return the client addresses of the other replicas, this one's master or slave first."""
-        pair = self._config.replication
-        peer = pair.peer if self._role is None else self._role.peer
-        return sorted(pair.peers, key=lambda address: address != peer)
+        peer = "" if self._role is None else self._role.peer
+        return sorted(self._peers.addresses, key=lambda address: address != peer)
 
     async def fetch_log(self, begin: int, end: int) -> PeerChunk:
         copies = []

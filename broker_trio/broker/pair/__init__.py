@@ -21,6 +21,7 @@ terms, and the rules that the code cites by number.
 
 machine.py      applies the rules; replica.py: saves and acts on its decisions; state_file.py
 peers.py        which of the other replicas is the master, or the slave
+list_changes.py takes new lists of nameservers and peers; list_rules.py: when it may
 markers.py      when the slave has saved a change of the tables
 lease.py        asks for leases and announces records; requests.py: responds, and runs actions
 stream/         copies the commit log and the tables; role.py: what it asks of the replica

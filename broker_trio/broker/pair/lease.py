@@ -19,6 +19,8 @@ heartbeat. Only a master asks for leases. It announces a proposal until that is 
 restart it does so only if it was the master before, or if failover is automatic.
 """
 
+from collections.abc import Iterable
+from functools import partial
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -57,29 +59,48 @@ class Lease:
     """Runs the tasks in which a replica makes epoch records and has them confirmed."""
 
     def __init__(self, replica: PairReplica, client: RemotingClient, clock: Clock) -> None:
-        settings = replica.settings
         self._replica = replica
         self._client = client
         self._clock = clock
-        self._targets = [
-            LeaseTarget(address, is_nameserver=True) for address in settings.nameservers
-        ]
-        replicas = settings.peers if settings.peer else ()
-        self._targets += [LeaseTarget(address, is_nameserver=False) for address in replicas]
         self._beat_s = replica.machine.timing.heartbeat_s
         # When this replica last led, followed, or asked the replica at an address.
-        self._attached_at = dict.fromkeys(replicas, clock.monotonic())
+        self._attached_at = dict.fromkeys(replica.settings.peers.addresses, clock.monotonic())
         self._rejected_epoch = NO_EPOCH  # our epoch, if a nameserver can never accept it
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled. Raises `StoreFailed`."""
         if self._replica.machine.unsaved is not None:
             await self._replica.save()
+        settings = self._replica.settings
+        at_nameserver = partial(self._keep_lease_at, is_nameserver=True)
+        at_replica = partial(self._keep_lease_at, is_nameserver=False)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._make_due_records)
-            for target in self._targets:
-                nursery.start_soon(self._renew_lease_at, target)
+            nursery.start_soon(settings.nameservers.run_for_each, at_nameserver, self._forget)
+            nursery.start_soon(settings.peers.run_for_each, at_replica, self._forget)
             task_status.started()
+
+    async def _forget(self, address: str) -> None:
+        """Close the connection to a server that has left its list."""
+        self._attached_at.pop(address, None)
+        self._replica.unanswered.pop(address, None)
+        await self._client.drop(address)
+
+    # -- before a change of the lists -------------------------------------------------------------
+
+    async def ask_peers(self) -> dict[str, MemberStatus]:
+        """Return the status of each other replica that responds, by its address."""
+        peers = self._replica.settings.peers.addresses
+        found = await self._ask_statuses(LeaseTarget(one, is_nameserver=False) for one in peers)
+        for address, status in found.items():
+            self._replica.peers.note(address, status)
+        return found
+
+    async def renew_at_nameservers(self, addresses: Iterable[str]) -> None:
+        """Ask these nameservers for a lease now, and give the record to those that lack it."""
+        async with trio.open_nursery() as nursery:
+            for address in addresses:
+                nursery.start_soon(self._renew_lease_at, LeaseTarget(address, is_nameserver=True))
 
     # -- time ------------------------------------------------------------------------------------
 
@@ -139,17 +160,23 @@ class Lease:
 
     async def _collect_statuses(self) -> list[MemberStatus]:
         """Return the statuses of all peers that respond within two seconds."""
-        found: list[MemberStatus] = []
+        settings = self._replica.settings
+        targets = [LeaseTarget(one, is_nameserver=True) for one in settings.nameservers.addresses]
+        targets += [LeaseTarget(one, is_nameserver=False) for one in settings.peers.addresses]
+        return list((await self._ask_statuses(targets)).values())
+
+    async def _ask_statuses(self, targets: Iterable[LeaseTarget]) -> dict[str, MemberStatus]:
+        found: dict[str, MemberStatus] = {}
         naming = bodies.Naming(broker_name=self._replica.settings.broker_name)
 
         async def ask(target: LeaseTarget) -> None:
             status = await self._call(target, RequestCode.PAIR_STATUS, naming, MemberStatus)
             if status is not None:
-                found.append(status)
+                found[target.address] = status
 
         with trio.move_on_after(START_STATUS_S):
             async with trio.open_nursery() as nursery:
-                for target in self._targets:
+                for target in targets:
                     nursery.start_soon(ask, target)
         return found
 
@@ -194,6 +221,7 @@ class Lease:
     async def _create_pair(self) -> None:
         """Make the first record, if a majority of the nameservers has none for the broker name."""
         replica = self._replica
+        asked = replica.machine.nameservers
         statuses = await self._collect_statuses()
         known = [record for record in epoch_records_in(statuses) if record.epoch > replica.epoch]
         if known:
@@ -203,8 +231,10 @@ class Lease:
             return
         if not replica.is_new:  # It has attached to a master while it waited for the statuses.
             return
+        if asked != replica.machine.nameservers:  # The statuses are those of another list.
+            return
         unknown_at = sum(status.is_nameserver and not status.forgot for status in statuses)
-        needed = pair.majority(len(replica.settings.nameservers))
+        needed = pair.majority(len(replica.machine.nameservers))
         if unknown_at < needed:
             text = f"{unknown_at} of {needed} nameservers reported that they do not know this pair"
             if any(status.forgot for status in statuses):
@@ -217,22 +247,26 @@ class Lease:
 
     # -- requests ---------------------------------------------------------------------------------
 
-    async def _renew_lease_at(self, target: LeaseTarget) -> None:
+    async def _keep_lease_at(self, address: str, *, is_nameserver: bool) -> None:
         """Have one peer confirm the epoch at each beat, and at once after each change."""
+        target = LeaseTarget(address, is_nameserver)
         automation = self._replica.automation
         every_s = self._beat_s if automation is None else min(self._beat_s, automation.beat_s)
         while True:
             wakes = self._replica.wakes
-            for _ in range(REQUESTS_A_BEAT):
-                if not self._may_contact(target):
-                    break
-                must_repeat = await self._request_confirmation(target)
-                if not must_repeat:
-                    break
+            await self._renew_lease_at(target)
             if not target.is_nameserver:
                 await self._ask_whether_declared_lost(target)
             with trio.move_on_after(every_s):
                 await wakes.wait()
+
+    async def _renew_lease_at(self, target: LeaseTarget) -> None:
+        for _ in range(REQUESTS_A_BEAT):
+            if not self._may_contact(target):
+                break
+            must_repeat = await self._request_confirmation(target)
+            if not must_repeat:
+                break
 
     async def _ask_whether_declared_lost(self, peer: LeaseTarget) -> None:
         """Ask the peer, after `DETACHED_S` without a master, whether this store was replaced.
@@ -244,7 +278,8 @@ class Lease:
         # A replica that leads, or that follows a master, is not detached.
         if self._may_contact(peer) or replica.machine.following is not None:
             self._attached_at[peer.address] = now
-        if now - self._attached_at[peer.address] < DETACHED_S or replica.machine.is_declared_lost:
+        attached_at = self._attached_at.setdefault(peer.address, now)
+        if now - attached_at < DETACHED_S or replica.machine.is_declared_lost:
             return
         self._attached_at[peer.address] = now
         naming = bodies.Naming(broker_name=replica.settings.broker_name)
@@ -280,6 +315,8 @@ class Lease:
         verdict = await self._call(
             target, RequestCode.PAIR_CONFIRM, request, bodies.EpochRecordResponse
         )
+        if verdict is not None and not target.is_nameserver:
+            replica.peers.note_store(target.address, verdict.store_id, verdict.nameservers)
         if verdict is None or machine.current.epoch != record.epoch:  # No response, or outdated.
             return False
         if verdict.yes:

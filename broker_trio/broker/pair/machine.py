@@ -266,11 +266,20 @@ class Machine:
 
     def nameserver_confirmed(self, nameserver: str, epoch: Epoch, sent: float, now: float) -> None:
         """Note that a nameserver confirmed this epoch, for a request that was sent at `sent`."""
-        if self.leads and epoch == self.current.epoch and nameserver in self.nameservers:
+        if self.leads and epoch == self.current.epoch:
             self._nameserver_sent[nameserver] = max(
                 sent, self._nameserver_sent.get(nameserver, NEVER)
             )
             self.tick(now)
+
+    def list_confirmers(self, *, since: float) -> list[str]:
+        """Return the nameservers that have confirmed this epoch since then, listed or not."""
+        return [name for name, sent in self._nameserver_sent.items() if sent >= since]
+
+    def change_nameservers(self, nameservers: Sequence[str], now: float) -> None:
+        """Count the confirmations of these nameservers from now on, and of no other (rule 20)."""
+        self.nameservers = tuple(dict.fromkeys(nameservers))
+        self.tick(now)
 
     def member_confirmed(self, store_id: StoreId, epoch: Epoch, sent: float, now: float) -> None:
         """Note that the other member established exactly this epoch and promised nothing higher."""
@@ -299,7 +308,8 @@ class Machine:
     def _find_majority_time(self) -> float:
         """Return the latest time since which a majority of the nameservers has confirmed."""
         needed = pair.majority(len(self.nameservers))
-        times = sorted(self._nameserver_sent.values(), reverse=True)
+        sent = self._nameserver_sent
+        times = sorted((sent[name] for name in self.nameservers if name in sent), reverse=True)
         return times[needed - 1] if len(times) >= needed else NEVER
 
     # -- rule 3, 12: a proposal comes into force -------------------------------------------------

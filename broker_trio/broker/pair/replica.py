@@ -21,6 +21,7 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.broker.pair import list_rules
 from broker_trio.broker.pair.machine import NEVER, EpochRequest, Machine, refuse
 from broker_trio.broker.pair.peers import Peers
 from broker_trio.broker.pair.role import Claim
@@ -52,6 +53,7 @@ from broker_trio.model.pair import (
     state_name,
     with_epoch,
 )
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.seams import Clock, Disk, Listener
 from broker_trio.timeline.notes import find_changes
 from broker_trio.timeline.recorder import record_event
@@ -62,6 +64,7 @@ log = structlog.get_logger()
 SILENT_BEATS: Final = 1.5  # heartbeats without an ack after which a slave is not restored
 EPOCHS_SHOWN: Final = 128  # a status with all epochs could exceed the limit of its readers
 RECORD_NAME: Final = "record"  # stands for the broker name when an epoch record is sent on a stream
+REMOVED: Final = "it was removed from the master's replication.peer and replication.others"
 
 
 class PairSettings(NamedTuple):
@@ -70,17 +73,20 @@ class PairSettings(NamedTuple):
     broker_name: str
     replica_id: int
     address: str
-    peer: str
-    nameservers: tuple[str, ...]
+    peers: AddressList  # all other replicas; with two or more, one of all is a learner
+    nameservers: AddressList
     first_role: str = "slave"  # "master" counts for the very first start of the name only
     mode: str = "sync"  # or "async"
     restore_after_s: float = 10.0
-    others: tuple[str, ...] = ()  # further replicas, so that one of all is a learner
+    is_automatic: bool = False  # it has automatic failover
 
     @property
-    def peers(self) -> tuple[str, ...]:
-        """Return the addresses of all other replicas."""
-        return (self.peer, *self.others)
+    def has_learner(self) -> bool:
+        return len(self.peers.addresses) > 1
+
+    @property
+    def learners_step_in(self) -> bool:
+        return self.has_learner and self.is_automatic and self.mode == "sync"
 
     @property
     def copies(self) -> int:
@@ -214,6 +220,19 @@ class PairReplica:
         self.on_change: list[Callable[[], None]] = []
         self.before_pause: list[Callable[[], None]] = []
         self.on_taken: list[Callable[[str], None]] = []  # a nameserver accepted our epoch record
+        self._has_changed_nameservers = False
+        settings.nameservers.on_change.append(self._follow_nameservers)
+        settings.peers.on_change.append(self._follow_peers)
+
+    def _follow_nameservers(self) -> None:
+        addresses = self.settings.nameservers.addresses
+        self._has_changed_nameservers |= set(addresses) != set(self.machine.nameservers)
+        self.machine.change_nameservers(addresses, self._clock.monotonic())
+        self.wake()
+
+    def _follow_peers(self) -> None:
+        self.machine.has_learner = self.settings.has_learner
+        self.wake()
 
     def attach(self, streams: PairStreams) -> None:
         """Call this once, before anything else uses the replica."""
@@ -304,6 +323,26 @@ class PairReplica:
 
     # -- PairRole: as the master ------------------------------------------------------------------
 
+    def is_candidate(self, store_id: StoreId, replica_id: int) -> bool:
+        """Return whether this attached replica is a member, or could be restored."""
+        if store_id in self.members:
+            return True
+        if self.against_joining(store_id):
+            return False
+        if self.settings.learners_step_in:
+            return len(self.members) == 1
+        return replica_id <= PAIR_IDS_MAX or (self.peers.is_pair and self.peers.is_listed(store_id))
+
+    def against_joining(self, store_id: StoreId) -> str:
+        """Return why the lists bar this store from becoming a member (rules 22 and 23), or ""."""
+        if self.peers.was_removed(store_id):
+            return REMOVED
+        # Lists that nobody has changed may differ in how they spell the same nameservers.
+        if not self._has_changed_nameservers or store_id in self.members:
+            return ""
+        theirs = self.peers.find_nameservers(store_id)
+        return list_rules.against_restoring(self.machine.nameservers, theirs)
+
     def refuse_attach(self, claim: Claim) -> str:
         """Return why this store may not attach now, or ""."""
         if not self.leads:
@@ -317,6 +356,8 @@ class PairReplica:
             )
         if is_declared_lost(claim.store_id, established=claim.established, newest=claim.promised):
             return DECLARED_LOST
+        if self.peers.was_removed(claim.store_id):  # Its successor may have the same replica id.
+            return REMOVED
         if claim.promised > self.epoch:
             self.warning = f"the other replica awaits epoch {claim.promised.counter}"
             return (
@@ -469,6 +510,8 @@ class PairReplica:
                 await self._streams.make_durable()
                 if only_in is not None and only_in.promised != self.epoch:
                     raise refuse(f"epoch {self.epoch} was promised meanwhile")
+                if request.purpose == "restore" and (why := self.against_joining(request.follower)):
+                    raise refuse(f"store {request.follower[:8]} cannot be a member: {why}")
                 record = self.machine.propose(request, log_end=self._log.max_offset)
                 self.warning = ""
                 self.announces_proposal = True
@@ -570,14 +613,15 @@ class PairReplica:
         follower = attached.get(slave_id)
         lease_left_s = machine.lease_until - now if machine.leads else NEVER
         wait_left_s = 0.0 if machine.active_at is None else machine.active_at - now
-        unanswered = self.unanswered if machine.leads else {}
+        asked = (*machine.nameservers, *settings.peers.addresses) if machine.leads else ()
+        unanswered = {address: why for address, why in self.unanswered.items() if address in asked}
         return MemberStatus(
             broker_name=settings.broker_name,
             kept=msgspec.structs.replace(machine.kept, epochs=machine.kept.epochs[-EPOCHS_SHOWN:]),
             replica_id=settings.replica_id,
             address=settings.address,
             peer=self.peer,
-            replica_set=self._describe_set() if settings.others else msgspec.UNSET,
+            replica_set=self._describe_set() if settings.has_learner else msgspec.UNSET,
             nameservers=machine.nameservers,
             mode=settings.mode,
             state=machine.state_now(now),

@@ -135,7 +135,11 @@ class PairRequests:
     def _respond_with_verdict(self, *, yes: bool, why: str = "") -> Response:
         replica = self._replica
         verdict = bodies.EpochRecordResponse(
-            yes=yes, why=why, record=replica.known_record, store_id=replica.store_id
+            yes=yes,
+            why=why,
+            record=replica.known_record,
+            store_id=replica.store_id,
+            nameservers=replica.machine.nameservers,
         )
         return Response(body=bodies.encode(verdict))
 
@@ -198,11 +202,11 @@ class PairRequests:
                     raise refuse('it has no automatic failover (replication.takeover = "manual")')
                 await replica.automation.suspend(action.for_ms)
             case "replace":
-                await self._replace_slave(action.follower, action.above)
+                await self.replace_slave(action.follower, action.above)
             case kind:
                 await self._propose(kind, action)
 
-    async def _replace_slave(self, learner: StoreId, above: int) -> None:
+    async def replace_slave(self, learner: StoreId, above: int = 0) -> None:
         """Return when this learner is in sync instead of the slave (rule 17). Raises `Refused`."""
         replica = self._replica
         if replica.automation is None:

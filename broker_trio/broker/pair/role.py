@@ -97,6 +97,10 @@ class PairRole(Protocol):
 
     # -- as the master ----------------------------------------------------------------------------
 
+    def is_candidate(self, store_id: StoreId, replica_id: int) -> bool:
+        """Return whether this attached replica is a member, or could be restored."""
+        ...
+
     def refuse_attach(self, claim: Claim) -> str:
         """Return why this store may not attach now, or "". A higher epoch raises a warning."""
         ...

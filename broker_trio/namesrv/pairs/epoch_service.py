@@ -17,7 +17,7 @@ an operator for that. `[witness] new` is for the very first start of a cluster i
 directory, as `broker-trio up` does it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Final, final
 
 import structlog
@@ -34,6 +34,7 @@ from broker_trio.namesrv.pairs.sightings import Sightings
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
 from broker_trio.wire.access.rights import ADMINISTRATORS, CLUSTER_WORK, GET_CLUSTER, SERVERS
@@ -66,12 +67,25 @@ class EpochService:
         self._clock = clock
         self._disk = disk
         self._config = config
+        self.others = AddressList(config.others)  # in force; the file may change them
         self.epoch_table = EpochTable(None, others=len(config.others), wait_until=float("inf"))
         self.heard = HeardMasters(clock.monotonic())
         self.taken = 0
         self.refused = 0
         self.on_master: list[Callable[[str], None]] = []
         self._saving = trio.Lock()
+
+    def take_others(self, others: Collection[str]) -> str:
+        """Put a new list of the other nameservers in force. Return why it must wait, or ""."""
+        # Rule 24: the one that leaves may be the only other that has a record which this one lost.
+        if self.epoch_table.forgot and not set(others) >= set(self.others.addresses):
+            return (
+                "this nameserver must first recover its epoch records from the present list, or "
+                "get them by broker-trio pair adopt"
+            )
+        self.others.replace(others)
+        self.epoch_table.others = len(self.others.addresses)
+        return ""
 
     def load(self) -> None:
         """Read the file at startup.
@@ -102,18 +116,18 @@ class EpochService:
         """Write a first file, or recover a lost one; return when it is on disk.
 
         While the records are lost, ask the other nameservers for theirs at every heartbeat. Without
-        others, return at once, since only an operator can supply them. A full disk is only logged.
+        others, only an operator can supply them. A full disk is only logged.
 
         Raises `StoreFailed`. A cancel leaves the file as it was.
         """
         while True:
-            if self.epoch_table.forgot and self._config.others:
+            if self.epoch_table.forgot and self.others.addresses:
                 await self._relearn(client)
             try:
                 await self._save()
             except Refused as refusal:
                 log.warning("witness.unsaved", reason=refusal.remark)
-            if not self.epoch_table.forgot or not self._config.others:
+            if not self.epoch_table.forgot:
                 return
             await trio.sleep(self._config.heartbeat_ms / 1_000)
 
@@ -272,7 +286,7 @@ class EpochService:
                 tables.append(table)
 
         async with trio.open_nursery() as nursery:
-            for address in self._config.others:
+            for address in self.others.addresses:
                 nursery.start_soon(ask, address)
         why = self.epoch_table.relearn(tables, self._clock.monotonic())
         if why:

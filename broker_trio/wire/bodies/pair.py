@@ -101,6 +101,7 @@ class EpochRecordResponse(msgspec.Struct, frozen=True, kw_only=True):
     why: str = ""  # the reason for a refusal, if it gives one
     record: EpochRecord | None = None  # the responder's own epoch record, if it has one
     store_id: StoreId = ""  # of the responding replica; "" from a nameserver
+    nameservers: tuple[str, ...] = ()  # the responding replica's list
 
 
 class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):

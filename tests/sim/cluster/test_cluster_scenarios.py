@@ -65,6 +65,7 @@ SEEDS = {
     "three_faults": 18,
     "three_walks": 2,
     "three_cuts": 20,
+    "three_lists": 9,
     "three_mixed": 2,
     "damage_pair": 3,
     "damage_single": 4,

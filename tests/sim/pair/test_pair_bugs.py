@@ -189,8 +189,8 @@ def is_the_same_store_with_an_empty_disk(patch: pytest.MonkeyPatch) -> None:
         # A slave reports an end of -1 while it waits for the tables.
         return note_fsynced(self, max(durable_end, 0))
 
-    async def open_replica(config: Any, *others: Any) -> replicas.PairReplica:
-        return await sound(config, *others[:-1], random.Random(config.replication.replica_id))
+    async def open_replica(section: Any, *others: Any) -> replicas.PairReplica:
+        return await sound(section, *others[:-1], random.Random(section.replica_id))
 
     patch.setattr(pairing, "open_replica", open_replica)
     patch.setattr(Machine, "note_fsynced", establish_without_tables)

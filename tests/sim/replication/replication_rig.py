@@ -32,9 +32,17 @@ from broker_trio.broker.tables.saving import ChangeSaver
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart, epochs_before, with_epoch
+from broker_trio.model.pair import (
+    NO_EPOCH,
+    PAIR_IDS_MAX,
+    Epoch,
+    EpochStart,
+    epochs_before,
+    with_epoch,
+)
 from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.sim.world import Node, World
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Store
@@ -117,6 +125,9 @@ class ScriptedRole:
 
     def counted(self, store_id: str) -> bool:
         return self.is_master and store_id != self.store_id and store_id in self.members
+
+    def is_candidate(self, store_id: str, replica_id: int) -> bool:
+        return replica_id <= PAIR_IDS_MAX or self.counted(store_id)
 
     def refuse_attach(self, claim: Claim) -> str:
         return ""
@@ -234,7 +245,7 @@ class RigBroker:
                 store,
                 whole=[self.groups.modes],
             )
-            peers = [f"{name}:{PORT}" for name in rig.names if name != node.name]
+            peers = AddressList(f"{name}:{PORT - 1}" for name in rig.names if name != node.name)
             number = rig.names.index(node.name) + 1
             who = Who("C", "pair", rig.replica_ids.get(node.name, number), self.role.store_id)
             files = [table.file for table in (self.topics, self.groups, self.offsets)]
@@ -244,7 +255,7 @@ class RigBroker:
                 who=who, keys=PairKeys(rig.keys.get(node.name, KEY)),
                 peers=peers, listen=f"0.0.0.0:{PORT}", flush_timeout_s=5.0,
                 saver=ChangeSaver(node.disk, store, files),
-                releases=PeerReleases(None, "pair", ()),  # All state their release.
+                releases=PeerReleases(None, "pair", peers),  # All state their release.
             )  # fmt: skip
             await self.replication.open()
             self.broker_role.acks = self.replication.acks

@@ -87,10 +87,10 @@ class SimCluster:
         """
         self.world = world
         self.history = History()
-        self.nameserver_names = [f"ns{number}" for number in range(nameservers)]
-        if isinstance(brokers, int):
-            brokers = [f"b{number}" for number in range(brokers)]
-        self.broker_names = brokers
+        self.nameserver_names: list[str] = []
+        self.broker_names: list[str] = []
+        self._cold = cold
+        self._tolerates = tolerates
         self.nameserver_apps: dict[str, NameserverApp] = {}
         self.apps: dict[str, BrokerApp] = {}
         self.store = store
@@ -101,17 +101,38 @@ class SimCluster:
         self.arguments: dict[str, dict[str, Any]] = defaultdict(dict)
         """Further keyword arguments of a server's constructor, by host, for its next start."""
         self._ready: dict[str, trio.Event] = {}
-        for name in self.nameserver_names:
-            world.node(name, self._nameserver)
-        for name in self.broker_names:
-            node = world.node(name, self._broker, tolerates=tolerates)
-            node.disk.cold = cold
-            self.history.lives[name] = BrokerLife()
-            self._watch(node)
+        for number in range(nameservers):
+            self.add_nameserver(f"ns{number}")
+        if isinstance(brokers, int):
+            brokers = [f"b{number}" for number in range(brokers)]
+        for name in brokers:
+            self.add_broker(name)
         # Notes which faults strike in which durability mode, for the run's result.
         world.cells = self.cells = Cells(self, world.network)
 
     # ---- servers
+
+    def add_nameserver(self, name: str) -> None:
+        """Add a machine that is off."""
+        self.nameserver_names.append(name)
+        self.world.node(name, self._nameserver)
+
+    def add_broker(self, name: str) -> None:
+        """Add a machine that is off."""
+        self.broker_names.append(name)
+        node = self.world.node(name, self._broker, tolerates=self._tolerates)
+        node.disk.cold = self._cold
+        self.history.lives[name] = BrokerLife()
+        self._watch(node)
+
+    def forget(self, name: str) -> None:
+        """Take a server that has ended out of the cluster, so that nothing starts or checks it."""
+        if name in self.broker_names:
+            self.broker_names.remove(name)
+            del self.apps[name]
+        else:
+            self.nameserver_names.remove(name)
+            del self.nameserver_apps[name]
 
     async def _nameserver(self, node: Node) -> None:
         config = msgspec.structs.replace(self.nameserver_config(node), **self.overrides[node.name])

@@ -19,6 +19,7 @@ follows, `min` the copies that an acknowledgement needs, and `floor` the oldest 
 hold all acknowledged messages. `handover` marks a planned switchover.
 """
 
+from collections import defaultdict
 from typing import Final, final
 
 import trio
@@ -44,18 +45,21 @@ class FailoverWatch:
 
     def __init__(self, pair: Pair) -> None:
         self._pair = pair
-        self._needed = majority(len(pair.nameserver_names))
         self.expects_acks = False  # set by the scenario while it sends and I21 applies
         self.has_operator = False  # If True, proposals are not checked: an operator may make them.
         self._waits_since = self._disturbed_at = trio.current_time()
         self._healthy_since: dict[tuple[str, str], float] = {}  # by host and source of the lease
-        self._heard_at = dict.fromkeys(pair.broker_names, NEVER)
-        self._slow_at = dict.fromkeys(pair.broker_names, NEVER)
-        self._even_at = dict.fromkeys(pair.broker_names, NEVER)  # when it last was not outclassed
-        self._worked_at = dict.fromkeys(pair.broker_names, NEVER)
+        self._heard_at = defaultdict[str, float](lambda: NEVER)
+        self._slow_at = defaultdict[str, float](lambda: NEVER)
+        self._even_at = defaultdict[str, float](lambda: NEVER)  # when last not outclassed
+        self._worked_at = defaultdict[str, float](lambda: NEVER)
         self._proposed: set[Epoch] = set()
         self._accepted: set[Epoch] = set()
         self._causes: dict[Autopilot, dict[int, str]] = {}  # of its proposals, by epoch counter
+
+    @property
+    def _needed(self) -> int:
+        return majority(len(self._pair.nameserver_names))
 
     def disturbed(self) -> None:
         """Note that a fault begins or ends now."""

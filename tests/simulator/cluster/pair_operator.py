@@ -171,7 +171,9 @@ class Operator:
 
     def label(self, name: str) -> str:
         """Return NAME/ID of the replica on a host, or "" for no host."""
-        return f"{NAME}/{self.pair.broker_names.index(name) + 1}" if name else ""
+        if not name:
+            return ""
+        return f"{NAME}/{self.pair.broker_config(self.pair.node(name)).replication.replica_id}"
 
     def _find(self, view: PairView, label: str) -> MemberStatus:
         number = int(label.rpartition("/")[2])

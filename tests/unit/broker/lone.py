@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from broker_trio.broker.pair.role import Claim
 from broker_trio.model.errors import Refused
-from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart, StoreId
+from broker_trio.model.pair import NO_EPOCH, PAIR_IDS_MAX, Epoch, EpochStart, StoreId
 
 
 class Lone:
@@ -33,6 +33,9 @@ class Lone:
 
     def counted(self, store_id: StoreId) -> bool:
         return False
+
+    def is_candidate(self, store_id: StoreId, replica_id: int) -> bool:
+        return replica_id <= PAIR_IDS_MAX or self.counted(store_id)
 
     def refuse_attach(self, claim: Claim) -> str:
         return "this broker has no pair"

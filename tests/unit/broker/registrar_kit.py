@@ -7,6 +7,7 @@ import trio
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.client import Unreachable
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.wire.frames.command import Command
 from tests.unit.broker.fakes import Tables
 
@@ -50,9 +51,10 @@ class Kit:
         self.topics = self.tables.topics
         self.topics.create_system_topics("C", "b")
         self.client = FakeClient()
+        self.nameservers = AddressList(nameservers)
         self.registrar = Registrar(
             self.client, self.topics, self.tables.settings, self.tables.clock, random.Random(1),
-            IDENTITY, nameservers,
+            IDENTITY, self.nameservers,
         )  # fmt: skip
 
     def statuses(self):

@@ -20,7 +20,7 @@ from typing import Final, final
 
 from broker_trio.broker.pair.chunk_window import ChunkWindow
 from broker_trio.broker.pair.role import PairRole
-from broker_trio.model.pair import PAIR_IDS_MAX, Epoch, StoreId
+from broker_trio.model.pair import Epoch, StoreId
 from broker_trio.wire.replication import Ack
 
 FOLLOWERS_MAX: Final = 8
@@ -106,11 +106,9 @@ class Followers:
         fsynced: bool,
         slave_timeout_s: float = SLAVE_TIMEOUT_S,
         gap_bytes_max: int = GAP_BYTES_MAX,
-        learners_step_in: bool = False,
     ) -> None:
         """With `fsynced`, an ack counts only for the bytes that are on the slave's disk."""
         self._role = role
-        self._learners_step_in = learners_step_in
         self.fsynced = fsynced
         self._timeout_s = slave_timeout_s
         self._gap_bytes_max = gap_bytes_max
@@ -122,15 +120,11 @@ class Followers:
 
     def candidates(self) -> list[Follower]:
         """Return the slaves that are members or could be restored, once they have acked."""
-        acked = [one for one in self.table.values() if one.acks]
-        if not self._learners_step_in:
-            return [
-                one
-                for one in acked
-                if one.replica_id <= PAIR_IDS_MAX or self._role.counted(one.store_id)
-            ]
-        members = self._role.members
-        return [one for one in acked if one.store_id in members or len(members) == 1]
+        return [
+            one
+            for one in self.table.values()
+            if one.acks and self._role.is_candidate(one.store_id, one.replica_id)
+        ]
 
     def restart_caught_up_times(self) -> None:
         """Restart the time for which each slave has kept up, because the epoch record changed."""

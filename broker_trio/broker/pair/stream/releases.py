@@ -9,7 +9,6 @@ does not stop the replication too. If it has never reported its release, it is r
 """
 
 import re
-from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
 import trio
@@ -19,6 +18,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import MemberStatus, StoreId
 from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.facts import HostFacts
@@ -58,11 +58,11 @@ def check_release(peer: str, release: str) -> None:
 class PeerReleases:
     """Checks the releases of the other replicas. Each check raises `RefusedPeerError`."""
 
-    def __init__(self, client: RemotingClient, broker_name: str, addresses: Sequence[str]) -> None:
-        """`addresses` are the client addresses of the other replicas."""
+    def __init__(self, client: RemotingClient, broker_name: str, peers: AddressList) -> None:
+        """`peers` are the client addresses of the other replicas."""
         self._client = client
         self._broker_name = broker_name
-        self._addresses = addresses
+        self._peers = peers
         self._reported: dict[str, ReportedRelease] = {}  # the last report from each address
 
     async def check_master(self, address: str, welcome: Welcome) -> None:
@@ -108,7 +108,7 @@ class PeerReleases:
 
         with trio.move_on_after(ASK_S) as limit:
             async with trio.open_nursery() as nursery:
-                for address in self._addresses:
+                for address in self._peers.addresses:
                     nursery.start_soon(ask, address)
 
     async def _ask_until_reported(self, address: str) -> None:

@@ -15,7 +15,7 @@ Each chunk carries the master's confirm offset. A connection also brings the tab
 that this slave echoes.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Final, final
 
@@ -39,6 +39,7 @@ from broker_trio.broker.pair.stream.table_sync import TableInbox, Tables, contri
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import Epoch, EpochStart
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.addresses.lookups import explain_timeout
 from broker_trio.store.replica import ReplicaLog, Splitter
 from broker_trio.store.store import Store
@@ -88,7 +89,7 @@ class Slave:
         role: PairRole,
         tables: Tables,
         shared: Shared,
-        peers: Sequence[str],
+        peers: AddressList,
         confirmed: Confirmed,
     ) -> None:
         self._store = store
@@ -106,7 +107,7 @@ class Slave:
         self._stats = shared.stats
         self._saver = shared.saver
         self._unflushed_bytes_max = UNDISPATCHED_BYTES_MAX if store.is_sync else UNFLUSHED_BYTES_MAX
-        self._peers = tuple(peers)
+        self._listed = peers
         self._turn = 0  # of the peers to try; 0 is that of the likely master
         self._tried_peer = ""
         self._attachment = SlaveAttachment(
@@ -123,6 +124,12 @@ class Slave:
         self._hurry_until = NEVER
         self._closed = False
         self._ack_stream: AckStream | None = None
+        peers.on_change.append(self._follow_list)
+
+    @property
+    def _peers(self) -> list[str]:
+        """Return the replication addresses of the other replicas."""
+        return [neighbour(address, HA_OFFSET) for address in self._listed.addresses]
 
     # -- events of this broker --------------------------------------------------------------------
 
@@ -143,6 +150,14 @@ class Slave:
         is_other_peer = self._find_master() not in {"", self._tried_peer}
         must_end = self._role.leads or is_other_epoch or is_other_peer
         if self._connection_scope is not None and must_end:
+            self._connection_scope.cancel()
+
+    def _follow_list(self) -> None:
+        """Try a new peer at once, and end a connection to one that has left the list."""
+        peers = self._peers
+        self.problems = {peer: text for peer, text in self.problems.items() if peer in peers}
+        self._wake_run()
+        if self._connection_scope is not None and self._tried_peer not in peers:
             self._connection_scope.cancel()
 
     def _find_master(self) -> str:

@@ -12,7 +12,6 @@ side. broker/pipeline.py tells them when the log was written or fsynced. The con
 a restart (`confirmed.py`).
 """
 
-from collections.abc import Sequence
 from functools import partial
 from typing import Final, Protocol, final
 
@@ -38,6 +37,7 @@ from broker_trio.broker.tables.saving import ChangeSaver
 from broker_trio.model.pair import ReplicationLag
 from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
 from broker_trio.store.store import Store
@@ -73,14 +73,13 @@ class Replication:
         who: Who,
         keys: PairKeys,
         releases: PeerReleases,
-        peers: Sequence[str],
+        peers: AddressList,
         listen: str,
         flush_timeout_s: float,
         forwards_sends: bool = False,
-        learners_step_in: bool = False,
         serve_repair: ServeRepair | None = None,
     ) -> None:
-        """`peers` are the replication addresses of the other replicas, `listen` is this one's."""
+        """`peers` are the other replicas' client addresses. It replicates on `listen`."""
         self._store = store
         self._clock = clock
         self._delivery = delivery
@@ -95,7 +94,6 @@ class Replication:
             fsynced=store.is_sync,
             slave_timeout_s=streaming.slave_timeout_s,
             gap_bytes_max=streaming.gap_bytes_max,
-            learners_step_in=learners_step_in,
         )
         self.acks = Acks(
             store,

@@ -45,6 +45,7 @@ from tests.simulator.cluster.failover_watch import AVAILABLE_S, FailoverWatch
 from tests.simulator.cluster.history import AttemptOutcome, SendAttempt
 from tests.simulator.cluster.pair import BROKERS, NAME, SYNCHRONOUS, Mode, mode_of
 from tests.simulator.cluster.pair_operator import HOST
+from tests.simulator.cluster.server_files import give_files
 from tests.simulator.scenarios.pair.run import ENDLESS, TOPIC, PairRun
 
 MASTER, SLAVE = BROKERS
@@ -309,6 +310,7 @@ class Play(NamedTuple):
     modes: tuple[Mode, ...] = SYNCHRONOUS
     settings: Mapping[str, object] = {}
     changes_max: int | None = None  # how often the master may change until the pair is healthy
+    has_files: bool = False  # whether the servers follow files, in which the script edits lists
 
 
 async def perform(
@@ -324,6 +326,8 @@ async def perform(
     world.log("play", play.script.__name__, pair.mode.letter)
     for keys in pair.settings.values():
         keys.update(play.settings, takeover="auto")
+    if play.has_files:
+        give_files(pair)
     async with trio.open_nursery() as nursery:
         await pair.wait_healthy()
         pair.watch.on_poll.append(run.watch.poll)

@@ -7,6 +7,7 @@ import pytest
 from broker_trio.broker.address.probe import BalancerProbe
 from broker_trio.broker.config import BalancerSection, BrokerConfig, ReplicationSection, check
 from broker_trio.remoting.client import Unreachable
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.addresses.floating import FloatingAddress
 
 PEERS = {"peer": "10.0.0.2:10911", "others": ("10.0.0.3:10911",)}
@@ -40,5 +41,6 @@ async def test_third_replica_can_vouch_for_the_balancer(monkeypatch, has_reached
     config = BrokerConfig(
         replication=ReplicationSection(**PEERS), balancer=BalancerSection(address=BALANCER)
     )
-    problem = await BalancerProbe(config, is_master=lambda: True)._find_problem(None)
+    peers = AddressList(config.replication.peers)
+    problem = await BalancerProbe(config, peers, is_master=lambda: True)._find_problem(None)
     assert problem == ("" if has_reached else "refused")

@@ -24,6 +24,7 @@ from broker_trio.namesrv.config import WitnessSection
 from broker_trio.namesrv.pairs.epoch_service import EpochService
 from broker_trio.remoting.client import Unreachable
 from broker_trio.remoting.dispatch import Dispatcher, Request, Response, await_later
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.sim.disk import SimDisk
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command
@@ -135,8 +136,8 @@ class Node:
             early=False, clean=False,
         )  # fmt: skip
         settings = PairSettings(
-            NAME, self.replica_id, self.address, self.peer, tuple(self.nameservers),
-            self.first_role, self.mode, restore_after_s=2.0,
+            NAME, self.replica_id, self.address, AddressList([self.peer]),
+            AddressList(self.nameservers), self.first_role, self.mode, restore_after_s=2.0,
         )  # fmt: skip
         clock = LoopClock()
         machine = Machine(kept, Timing(), self.nameservers)

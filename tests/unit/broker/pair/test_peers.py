@@ -2,6 +2,7 @@
 
 from broker_trio.broker.pair.peers import Peers
 from broker_trio.model.pair import NO_EPOCH, DurableState, Epoch, EpochRecord, MemberStatus
+from broker_trio.runtime.address_list import AddressList
 
 
 def state_of(store_id, *members):
@@ -11,7 +12,7 @@ def state_of(store_id, *members):
 
 
 def peers_of_a(**stores):
-    peers = Peers(("two", "three"))
+    peers = Peers(AddressList(("two", "three")))
     for address, store_id in stores.items():
         peers.note(address, MemberStatus(broker_name="p", kept=DurableState(store_id=store_id)))
     return peers
