@@ -11,6 +11,10 @@
     declared_groups: "{{ groups_of_consumers | default([]) | broker_trio.cluster.normalized_entries('groups_of_consumers') }}"
   tags: [topics]
   tasks:
+    - name: End here if the inventory declares none
+      ansible.builtin.meta: end_play
+      when: not (topics | default([]) or groups_of_consumers | default([]))
+
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml
 
@@ -35,44 +39,28 @@
       run_once: true
 
     - name: Apply topics
-      broker_trio.cluster.rmq_topic:
+      broker_trio.cluster.rmq_apply:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        name: "{{ topic.name }}"
-        queues: "{{ topic.queues | default(8) }}"
-        write_queues: "{{ topic.write_queues | default(omit) }}"
-        coming: "{{ topics_brokers | default([]) }}"
-        perm: "{{ topic.perm | default('rw') | lower }}"
-        retention_hours: "{{ topic | broker_trio.cluster.topic_retention_hours if topic.retention is defined else omit }}"
-        excluded: "{{ hostvars | broker_trio.cluster.excluded_brokers(groups, topic) }}"
-        lite: "{{ topic.lite | default(false) }}"
-        lite_expiration_minutes: "{{ topic.lite_expiration_minutes | default(-1) }}"
-        attributes: "{{ topic.attributes | default({}) }}"
-        even_with_messages: "{{ must_compare_all | default(topic.even_with_messages | default(false)) }}"
-        max_unread: "{{ topic.max_unread | default(omit) }}"
-        state: "{{ topic.state | default('present') | lower }}"
-      loop: "{{ declared_topics }}"
-      loop_control: {loop_var: topic, label: "{{ topic.name }}"}
+        kind: topic
+        entries: "{{ declared_topics }}"
+        brokers: "{{ hostvars | broker_trio.cluster.expected_brokers(groups) }}"
+        even_with_messages: "{{ must_compare_all | default(false) }}"
+        upgrading: "{{ brings_release | default(false) }}"
+      when: declared_topics | length > 0
       delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Apply consumer groups
-      broker_trio.cluster.rmq_group:
+      broker_trio.cluster.rmq_apply:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        name: "{{ consumers.name }}"
-        retries: "{{ consumers.retries | default(16) }}"
-        coming: "{{ topics_brokers | default([]) }}"
-        ordered: "{{ consumers.ordered | default(consumers.lite_parent is defined) }}"
-        enabled: "{{ consumers.enabled | default(true) }}"
-        filter_wait_s: "{{ consumers.filter_wait | default(omit) }}"
-        lite_parent: "{{ consumers.lite_parent | default(omit) }}"
-        lite_mode: "{{ consumers.lite_mode | default('shared') | lower }}"
-        attributes: "{{ consumers.attributes | default({}) }}"
-        even_with_messages: "{{ must_compare_all | default(consumers.even_with_messages | default(false)) }}"
-        state: "{{ consumers.state | default('present') | lower }}"
-      loop: "{{ declared_groups }}"
-      loop_control: {loop_var: consumers, label: "{{ consumers.name }}"}
+        kind: group
+        entries: "{{ declared_groups }}"
+        brokers: "{{ hostvars | broker_trio.cluster.expected_brokers(groups) }}"
+        even_with_messages: "{{ must_compare_all | default(false) }}"
+        upgrading: "{{ brings_release | default(false) }}"
+      when: declared_groups | length > 0
       delegate_to: "{{ asking_host }}"
       run_once: true
       register: applied_groups

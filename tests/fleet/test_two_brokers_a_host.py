@@ -155,8 +155,16 @@ def test_failback_puts_the_masters_back_after_a_host_returns(crowded: Fleet) -> 
 @pytest.mark.parametrize(
     ("module", "first", "then"),
     [
-        ("rmq_topic", {"name": "parcels", "queues": 4}, {"name": "parcels", "queues": 6}),
-        ("rmq_group", {"name": "porters", "retries": 5}, {"name": "porters", "retries": 7}),
+        (
+            "rmq_apply",
+            {"kind": "topic", "entries": [{"name": "parcels", "queues": 4}]},
+            {"kind": "topic", "entries": [{"name": "parcels", "queues": 6}]},
+        ),
+        (
+            "rmq_apply",
+            {"kind": "group", "entries": [{"name": "porters", "retries": 5}]},
+            {"kind": "group", "entries": [{"name": "porters", "retries": 7}]},
+        ),
         (
             "rmq_write_perm",
             {"broker_name": "broker-b", "state": "drained", "quiet_for": 1},

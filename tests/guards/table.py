@@ -309,9 +309,18 @@ GUARDED = [
     console("cancel-timer", add_timer, {"topic": "orders", "id": "FIRST"}, **TIMER),
     console("roll-back-transaction", add_given_up, {"id": "FIRST"}, **GIVEN_UP),
 
+    Guarded(
+        "topic apply", "topic apply: a deletion up to a limit",
+        ways.apply_file("topic", name="orders", state="absent", max_unread=ways.PLENTY), send_order,
+    ),
+    Guarded(
+        "group apply", "group apply: a group is disabled",
+        ways.apply_file("group", name="billing", enabled=False), send_order, prepare=(catch_up,),
+    ),
+
     playbook(
         "topics.yml", "an empty topic is deleted",
-        ways.declare("rmq_topic", name="drafts", state="absent"), send_draft,
+        ways.declare_entry("topic", name="drafts", state="absent"), send_draft,
         prepare=(add_empty_topic,),
     ),
     playbook(
@@ -343,11 +352,12 @@ GUARDED = [
     ),
     playbook(
         "topics.yml", "a group is deleted",
-        ways.declare("rmq_group", name="billing", state="absent"), send_order, prepare=(catch_up,),
+        ways.declare_entry("group", name="billing", state="absent"), send_order,
+        prepare=(catch_up,),
     ),
     playbook(
         "topics.yml", "a group is disabled",
-        ways.declare("rmq_group", name="billing", enabled=False), send_order, prepare=(catch_up,),
+        ways.declare_entry("group", name="billing", enabled=False), send_order, prepare=(catch_up,),
     ),
     playbook(
         "brokers.yml", "a shorter retention", ways.configure(NO_RETENTION), add_segment,

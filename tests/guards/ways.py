@@ -18,7 +18,8 @@ from unittest import mock
 import click
 import yaml
 
-from broker_trio.cli.common import confirmation
+from broker_trio.cli.common import applying, confirmation
+from broker_trio.ops.actions.apply.plans import Plan, refuse_losses
 from playbooks.plugins.plugin_utils.failover_steps import fail_over
 from tests.guards.stage import (
     MASTER,
@@ -162,7 +163,7 @@ def _judge(result: dict[str, Any]) -> Outcome:
 
 
 def declare(module: str, **params: Any) -> Way:
-    """An entry of topics.yml that accepts no loss. The plan is a run in check mode."""
+    """A module that accepts no loss. The plan is a run in check mode."""
 
     def way(stage: Stage, meanwhile: Step | None) -> Outcome:
         if meanwhile is not None:
@@ -173,16 +174,40 @@ def declare(module: str, **params: Any) -> Way:
     return way
 
 
-def declare_with_limit(**params: Any) -> Way:
+def apply_file(kind: str, **entry: Any) -> Way:
+    """`topic apply` or `group apply`, with an entry that accepts no loss.
+
+    The command plans by itself, so `meanwhile` comes between its count and its change.
+    """
+
+    def way(stage: Stage, meanwhile: Step | None) -> Outcome:
+        def refuse_then_wait(plan: Plan, *, yes: bool) -> None:
+            refuse_losses(plan, yes=yes)
+            if meanwhile is not None:
+                stage.do(meanwhile)
+
+        path = stage.directory / "entries.json"
+        path.write_text(json.dumps([entry]))
+        with mock.patch.object(applying, "refuse_losses", refuse_then_wait):
+            return _run_command(stage, kind, "apply", str(path))
+
+    return way
+
+
+def declare_entry(kind: str, **entry: Any) -> Way:
+    return declare("rmq_apply", kind=kind, entries=[entry])
+
+
+def declare_with_limit(**entry: Any) -> Way:
     """A topic of topics.yml, with the `max_unread` that the refusal of a first run names."""
 
     def way(stage: Stage, meanwhile: Step | None) -> Outcome:
-        apply = partial(_run_module, stage, "rmq_topic", **params)
+        apply = partial(_run_module, stage, "rmq_apply", kind="topic")
         limit = PLENTY
         if meanwhile is not None:
-            limit = int(re.findall(r"max.unread:? (\d+)", apply()["msg"])[-1])
+            limit = int(re.findall(r"max_unread: (\d+)", apply(entries=[entry])["msg"])[-1])
             stage.do(meanwhile)
-        return _judge(apply(max_unread=limit))
+        return _judge(apply(entries=[entry | {"max_unread": limit}]))
 
     return way
 

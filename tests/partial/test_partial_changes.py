@@ -1,15 +1,14 @@
 """A change of a topic or group that leaves a pair out names it, and is no success."""
 
 from collections.abc import Iterator
-from unittest import mock
 
 import pytest
 
 from broker_trio.client.admin.problems import DoneInPart
-from playbooks.plugins.module_utils.rmq_cli import Cli
 from tests.guards.stage import MASTER, SINGLE, SLAVE, Stage, kill, open_stage
 from tests.guards.ways import OnStage
 from tests.unit.client.admin.cluster import Running
+from tests.unit.playbooks.modules import run
 
 pytestmark = pytest.mark.slow
 
@@ -61,12 +60,33 @@ class TestPairLeftOut:
         assert (error.done, list(error.problems)) == ([SINGLE], [MASTER])
 
     @pytest.mark.parametrize("kind", ["topic", "group"])
-    def test_playbooks_go_on_and_warn(self, stage: Stage, kind: str) -> None:
+    @pytest.mark.parametrize("more", [[], ["--dry-run"]])
+    def test_apply_fails_even_if_the_others_need_no_change(
+        self, stage: Stage, kind: str, more: list[str]
+    ) -> None:
+        for _ in range(2):
+            result = stage.run(kind, "apply", "-", *more, stdin='[{"name": "listed"}]', code=1)
+            assert f"incomplete: {MASTER}" in result.stderr
+
+    @pytest.mark.parametrize("kind", ["topic", "group"])
+    def test_playbooks_go_on_only_if_they_know_that_the_host_is_down(
+        self, stage: Stage, kind: str
+    ) -> None:
         """site.yml is to finish the other hosts while a master's host is down."""
-        module = OnStage(stage, program="broker-trio", nameservers=[stage.nameservers])
-        with mock.patch.object(module, "warn") as warn:
-            assert Cli(module).must(kind, "create", "declared")["brokers"] == [SINGLE]
-        assert MASTER in warn.call_args.args[0]
+
+        def apply(name: str, *, host_down: bool) -> OnStage:
+            brokers = [{"name": MASTER, "hours": 72, "host_down": host_down}]
+            module = OnStage(stage, kind=kind, entries=[{"name": name}], brokers=brokers)
+            run("rmq_apply", module)
+            return module
+
+        excused = apply("declared", host_down=True)
+        assert SINGLE in excused.result["diff"]["after"]["declared"]
+        assert MASTER in excused.warned[0]
+        for name, is_changed in (("declared", False), ("another", True)):
+            failed = apply(name, host_down=False).result
+            assert (failed["failed"], failed.get("changed", False)) == (True, is_changed)
+            assert f"{MASTER} was left out" in failed["msg"]
 
 
 def test_drained_pair_fails_no_change(tmp_path_factory: pytest.TempPathFactory) -> None:
@@ -76,3 +96,6 @@ def test_drained_pair_fails_no_change(tmp_path_factory: pytest.TempPathFactory) 
             stage.do(kill(name))
         for line in ("topic create new", "group create new", "topic change orders --perm rw"):
             assert MASTER not in stage.run(*line.split()).output
+        for kind in ("topic", "group"):
+            expected = f"{MASTER}:72" if kind == "topic" else MASTER
+            stage.run(kind, "apply", "-", "--expect", expected, stdin='[{"name": "listed"}]')

@@ -14,11 +14,12 @@ from typing import Any, BinaryIO, Final
 import click
 from msgspec.structs import replace
 
-from broker_trio.cli.account.files import private_file, read_tree
+from broker_trio.cli.account.files import private_file
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.output import print_result
+from broker_trio.cli.common.tree_files import read_tree
 from broker_trio.client.admin.accounts.accounts import (
     SPREAD_S,
     AccountChange,

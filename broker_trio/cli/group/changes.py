@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 import click
-import msgspec
 
 from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.common.cluster_options import cluster_command
@@ -12,17 +11,12 @@ from broker_trio.cli.common.confirmation import Confirmation, deleting_command, 
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.guard import (
-    Loss,
-    LossRefused,
-    find_confirmed_loss,
-    must_count,
-    refuse,
-)
 from broker_trio.model.group import FILTER_WAIT, FILTER_WAIT_MAX_S
 from broker_trio.model.parse.quantities import Quantity
-from broker_trio.ops.actions.attributes import compare_attributes, read_wanted
+from broker_trio.model.settings.declared_entries import RETRIES
+from broker_trio.ops.actions.attributes import compare_attributes, read_wanted, sign_wanted
 from broker_trio.ops.actions.consent import Consent
+from broker_trio.ops.actions.groups import delete_unused
 from broker_trio.ops.connection.run import ClusterTarget, run, wait_for_local_cluster
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.groups import configs_to_json
@@ -32,7 +26,7 @@ if TYPE_CHECKING:
     from broker_trio.model.group import SubscriptionGroupConfig
     from broker_trio.model.lite import LiteMode
 
-retries_type = click.IntRange(-1, 1_000)
+retries_type = click.IntRange(RETRIES[0], RETRIES[-1])
 lite_mode_option = click.option(
     "--lite-mode",
     type=click.Choice(["shared", "exclusive", "wildcard"]),
@@ -152,7 +146,7 @@ def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
 @click.option(
     "--attributes",
     default="",
-    help="Attributes to set and remove: +priority.factor=50,-other, or a JSON object in which null "
+    help="Attributes to set and remove: priority.factor=50,-other, or a JSON object in which null "
     "removes.",
 )
 @deleting_command
@@ -212,10 +206,7 @@ def plan_attributes(
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--attributes") from None
     present = run(target, lambda known: known.admin.groups.configs(name))
-    signed = {
-        f"-{key}" if value is None else f"+{key}": value or "" for key, value in wanted.items()
-    }
-    return signed, {"attribute_changes": compare_attributes(present, wanted)}
+    return sign_wanted(wanted), {"attribute_changes": compare_attributes(present, wanted)}
 
 
 def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") -> None:
@@ -258,27 +249,6 @@ def delete(*, name: str, keep_offsets: bool, confirmation: Confirmation) -> None
     )
     tree = {"group": name, "brokers": brokers, "offsets_kept": keep_offsets}
     confirmation.print_result(tree, loss, f"{name}: deleted on {', '.join(brokers)}")
-
-
-async def delete_unused(
-    admin: "Admin", name: str, consent: Consent, *, keep_offsets: bool
-) -> list[str]:
-    """Delete a group. Raises `LossRefused` also for members online, whose pulls would fail."""
-    if not must_count(consent["accept_loss"]):
-        return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
-    loss = Loss()
-    try:
-        await admin.groups.delete(name, offsets=not keep_offsets, dry_run=True)
-    except LossRefused as refusal:
-        loss = refusal.loss
-    online = await admin.connections.consumers(name)
-    loss = msgspec.structs.replace(loss, members=len(online.members) if online else 0)
-    refuse(
-        loss,
-        f"group {name} has {loss.members} members online and {loss.messages} unconsumed messages",
-        confirmed=find_confirmed_loss(consent["accept_loss"]),
-    )
-    return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
 
 
 @click.command()

@@ -15,6 +15,7 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import Column, Styled, make_table, print_result
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
+from broker_trio.cli.group.apply import apply
 from broker_trio.cli.group.changes import allow, bar, change, create, delete, print_configs
 from broker_trio.cli.group.pause import pause, resume
 from broker_trio.cli.group.why import why
@@ -44,7 +45,7 @@ def group() -> None:
     """
 
 
-for subcommand in (create, change, delete, bar, allow, pause, resume, why):
+for subcommand in (create, change, delete, apply, bar, allow, pause, resume, why):
     group.add_command(subcommand)
 
 

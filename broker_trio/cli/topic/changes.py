@@ -13,10 +13,12 @@ from broker_trio.cli.common.names import BrokerName, TopicName
 from broker_trio.cli.common.times import Expiration
 from broker_trio.cli.topic.replay import check_backups
 from broker_trio.model.message import pending_text
+from broker_trio.model.settings.declared_entries import QUEUES
 from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.attributes import (
     compare_topic,
-    is_json_object,
+    format_wanted,
+    is_apaches_form,
     read_wanted,
 )
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic, describe_ignored
@@ -25,8 +27,11 @@ from broker_trio.ops.connection.run import ClusterTarget, run, wait_for_local_cl
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.topics import config_to_json
 
-queues_type = click.IntRange(1, 65_536)
-ATTRIBUTES_HELP: Final = "Attributes to set and remove: +message.type=FIFO,-other"
+queues_type = click.IntRange(QUEUES[0], QUEUES[-1])
+ATTRIBUTES_HELP: Final = (
+    "Attributes to set and remove: message.type=FIFO,-other, or a JSON object in which null "
+    "removes."
+)
 
 
 def check_retention(text: str) -> str:
@@ -98,6 +103,7 @@ def create(
     if lite_expiration is not None and not lite:
         raise click.UsageError("--lite-expiration needs --lite")
     wait_for_local_cluster(confirmation.target)
+    attributes, _ = plan_attributes(confirmation.target, name, attributes)
     creation = partial(
         create_topic,
         name=name,
@@ -128,9 +134,7 @@ def create(
     "--perm", type=click.Choice(sorted(PERMS)), help="Whether clients may read (r) and write (w)."
 )
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
-@click.option(
-    "--attributes", default="", help=f"{ATTRIBUTES_HELP}, or a JSON object in which null removes."
-)
+@click.option("--attributes", default="", help=ATTRIBUTES_HELP)
 @deleting_command
 def change(
     *,
@@ -161,9 +165,7 @@ def change(
         raise click.UsageError(
             "nothing to change: --queues, --read-queues, --write-queues, --perm, --attributes"
         )
-    compared: dict[str, Any] = {}
-    if is_json_object(attributes):
-        attributes, compared = plan_attributes(confirmation.target, name, attributes)
+    attributes, compared = plan_attributes(confirmation.target, name, attributes)
     found, loss = confirmation.carry_out(
         lambda admin, consent: admin.topics.change(
             name, changes, broker, attributes=attributes, **consent
@@ -184,14 +186,15 @@ def change(
 
 
 def plan_attributes(target: ClusterTarget, name: str, text: str) -> tuple[str, dict[str, Any]]:
-    """Read attributes in JSON. Returns them as `+a=b,-c`, and what they change as JSON."""
+    """Read `--attributes`. Returns them as `+a=b,-c`, and what they change as JSON."""
+    if is_apaches_form(text):
+        return text, {}
     try:
         wanted = read_wanted("topic", text)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--attributes") from None
     changes = run(target, lambda known: compare_topic(known.admin, name, wanted))
-    pieces = (f"-{key}" if value is None else f"+{key}={value}" for key, value in wanted.items())
-    return ",".join(pieces), {"attribute_changes": changes}
+    return format_wanted(wanted), {"attribute_changes": changes}
 
 
 @click.command()

@@ -15,6 +15,7 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import TopicName
 from broker_trio.cli.common.output import Column, Styled, make_table, print_result, print_table
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
+from broker_trio.cli.topic.apply import apply
 from broker_trio.cli.topic.changes import change, create, delete
 from broker_trio.cli.topic.lite import lite
 from broker_trio.cli.topic.replay import replay
@@ -49,7 +50,7 @@ def topic() -> None:
     """Create, list, describe, route, count and delete topics."""
 
 
-for subcommand in (create, change, delete, replay, lite):
+for subcommand in (create, change, delete, apply, replay, lite):
     topic.add_command(subcommand)
 
 

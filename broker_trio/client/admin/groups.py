@@ -242,12 +242,13 @@ class Groups:
         *,
         attributes: Mapping[str, str] = {},
         accept_loss: bool | Loss = False,
+        dry_run: bool = False,
     ) -> dict[str, SubscriptionGroupConfig]:
         """Create or change the group on every master; returns its configurations.
 
         `changes` has fields of `SubscriptionGroupConfig`. Other fields keep their values; a new
         group has the defaults. The keys of `attributes` begin with `+` to set one, or with `-` to
-        remove it. Raises the errors of `put`.
+        remove it. Raises the errors of `put`. `dry_run` is as for `change`.
         """
         masters, before = await self._fetch_masters_and_configs(group, cluster, broker)
         after = {}
@@ -257,7 +258,9 @@ class Groups:
                 changed = msgspec.structs.replace(present, **changes)
                 after[name] = _change_attributes(changed, attributes)
         missing = await self._brokers.unchangeable(cluster, broker)
-        return await self._make(group, masters, before, after, missing, accept_loss=accept_loss)
+        return await self._make(
+            group, masters, before, after, missing, accept_loss=accept_loss, dry_run=dry_run
+        )
 
     async def change(
         self,

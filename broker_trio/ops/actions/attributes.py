@@ -1,7 +1,7 @@
 """Reads the option `--attributes` of a change, and compares it with what the brokers have.
 
-The playbooks pass an inventory's `attributes:` on as a JSON object. They learn from the comparison
-whether anything differs, so they need not know any attribute.
+`message.type=FIFO` and a JSON object are read as an inventory's `attributes:` are. Apache's form,
+in which every name has a sign, goes to a topic's brokers as it is written.
 """
 
 import json
@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from broker_trio.client.errors import InvalidArgument
+from broker_trio.client.errors import InvalidArgument, NoRoute
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.lite import LITE_TYPE, is_lite_parent
@@ -41,8 +41,20 @@ def is_json_object(text: str) -> bool:
     return text.lstrip().startswith("{")
 
 
+def is_apaches_form(text: str) -> bool:
+    """Whether every name has a sign, as in `+a=b,-c`."""
+    return _add_signs(text) == text and not is_json_object(text)
+
+
+def _add_signs(text: str) -> str:
+    return ",".join(
+        piece if piece.strip()[:1] in {"", "+", "-"} else f"+{piece.strip()}"
+        for piece in text.split(",")
+    )
+
+
 def read_wanted(kind: Kind, text: str) -> Wanted:
-    """Read a JSON object, or `+a=b,-c`. Raises `ValueError`.
+    """Read a JSON object, or `a=b,-c` with or without a `+`. Raises `ValueError`.
 
     An attribute that has an option of its own is refused, because only that option is checked for
     the messages that it could lose.
@@ -60,7 +72,7 @@ def _parse_text(text: str) -> dict[str, object]:
     try:
         if is_json_object(text):
             return dict(json.loads(text))
-        changes = parse_attributes(text)
+        changes = parse_attributes(_add_signs(text))
     except (json.JSONDecodeError, RecursionError) as error:
         raise ValueError(f"the attributes are not valid JSON: {error}") from None
     except Refused as refusal:
@@ -68,9 +80,31 @@ def _parse_text(text: str) -> dict[str, object]:
     return {name[1:]: value if name[0] == "+" else None for name, value in changes.items()}
 
 
+def sign_wanted(wanted: Wanted) -> dict[str, str]:
+    """The attributes as the admin client takes them for a group: {"+a": "b", "-c": ""}."""
+    return {f"-{key}" if value is None else f"+{key}": value or "" for key, value in wanted.items()}
+
+
+def format_wanted(wanted: Wanted) -> str:
+    """The attributes as the admin client takes them for a topic: `+a=b,-c`."""
+    pieces = (f"-{key}" if value is None else f"+{key}={value}" for key, value in wanted.items())
+    return ",".join(pieces)
+
+
 async def compare_topic(admin: "Admin", topic: str, wanted: Wanted) -> dict[str, Any]:
     """`compare_attributes` for a topic. Raises `InvalidArgument` if that hides lite topics."""
-    present = await admin.topics.configs(topic)
+    try:
+        present = await admin.topics.configs(topic)
+    except NoRoute:  # `topic create` adds it, and `topic change` says that it is missing.
+        return {}
+    refuse_hiding_lite_topics(topic, present, wanted)
+    return compare_attributes(present, wanted)
+
+
+def refuse_hiding_lite_topics(
+    topic: str, present: Mapping[str, TopicConfig], wanted: Wanted
+) -> None:
+    """Raise `InvalidArgument` if a parent of lite topics would get another type."""
     new_type = wanted.get(MESSAGE_TYPE, LITE_TYPE)
     if new_type != LITE_TYPE and any(map(is_lite_parent, present.values())):
         change = f"+{MESSAGE_TYPE}={new_type or 'NORMAL'}"
@@ -79,7 +113,6 @@ async def compare_topic(admin: "Admin", topic: str, wanted: Wanted) -> dict[str,
             f"{MESSAGE_TYPE}. To give them up: broker-trio topic change {shlex.quote(topic)} "
             f"--attributes {shlex.quote(change)}"
         )
-    return compare_attributes(present, wanted)
 
 
 def compare_attributes(

@@ -60,7 +60,7 @@ async def create_topic(
         **({} if perm is None else {"perm": PERMS[perm]}),
         **({"order": True} if order else {}),
     }
-    notes = await _describe_conversion(admin, name) if lite else []
+    notes = await describe_conversion(admin, name) if lite else []
     found = await admin.topics.create(
         name,
         changes,
@@ -118,7 +118,7 @@ async def _read_retention(
     )
 
 
-async def _describe_conversion(admin: "Admin", name: str) -> list[str]:
+async def describe_conversion(admin: "Admin", name: str) -> list[str]:
     """What changes for the users of a plain topic that becomes a parent; empty for any other."""
     try:
         configs = await admin.topics.configs(name)

@@ -211,6 +211,7 @@ def is_only_incomplete(words, result):
     themselves, as they must with 0.13.0, whose commands exit with 0 then.
     """
     is_marked = isinstance(result.data, dict) and "incomplete" in result.data
+    is_marked = is_marked and "stopped_at" not in result.data  # `apply` has failed at an entry
     return is_marked and result.code in (0, 1) and words[0] in LISTING_COMMANDS
 
 
@@ -218,6 +219,8 @@ def is_change(words, result):
     """Whether a command has changed something, or may have."""
     if READING_SUBCOMMANDS.intersection(words[1:2]) or READING_OPTIONS.intersection(words):
         return False
+    if "apply" in words[1:2] and isinstance(result.data, dict):
+        return bool(result.data.get("changed"))
     was_so_already = isinstance(result.data, dict) and result.data.get("verdict") == "already"
     return result.code in (0, UNKNOWN_OUTCOME) and not was_so_already
 

@@ -22,7 +22,7 @@ class Played(FakeModule):
         self.params = {**program, **params}
         self.results, self.check_mode, self.asked = responses, check_mode, list[str]()
 
-    def run_command(self, command: list[str]) -> tuple[int, str, str]:
+    def run_command(self, command: list[str], data: str | None = None) -> tuple[int, str, str]:
         self.asked.append(" ".join(command[1:]).partition(" -n ")[0])
         assert command[-3:] == ["-n", ";".join(self.params["nameservers"]), "--json"]
         return self.results.get(self.asked[-1], (0, "{}", ""))
@@ -35,8 +35,8 @@ class OnCluster(Played):
         super().__init__({}, **params)
         self.cluster = cluster
 
-    def run_command(self, command: list[str]) -> tuple[int, str, str]:
-        result = self.cluster.run(*command[1:-3], "--json", code=None)
+    def run_command(self, command: list[str], data: str | None = None) -> tuple[int, str, str]:
+        result = self.cluster.run(*command[1:-3], "--json", stdin=data, code=None)
         return result.exit_code, result.stdout, result.stderr
 
 

@@ -18,10 +18,7 @@ from tests.unit.playbooks.tasks import find_task
 pytestmark = pytest.mark.medium
 f = filters()
 GROUPS = "groups_of_consumers"
-TASKS = {
-    "topics": ("Apply topics", "rmq_topic", "topic"),
-    GROUPS: ("Apply consumer groups", "rmq_group", "consumers"),
-}
+TASKS = {"topics": "Apply topics", GROUPS: "Apply consumer groups"}
 
 
 @pytest.fixture(scope="module")
@@ -34,14 +31,11 @@ def apply(
     cluster: Live, variable: str, entry: dict[str, Any], *, check_mode: bool = False, **more: Any
 ) -> dict[str, Any]:
     """Run the task of topics.yml for one entry of the inventory."""
-    task, module, item = TASKS[variable]
-    (normalized,) = f.normalized_entries([entry], variable)
-    field = f"broker_trio.cluster.{module}"
-    given = {item: normalized}
-    params = find_task("topics.yml", task, field).evaluate(field, given)
+    field = "broker_trio.cluster.rmq_apply"
+    task = find_task("topics.yml", TASKS[variable], field)
+    params = task.evaluate(field, {variable: [entry], "hostvars": {}, "groups": {}})
     del params["program"]
-    params.pop("excluded", None)  # The example inventory has other brokers.
-    return run(module, OnCluster(cluster, check_mode=check_mode, **params | more))
+    return run("rmq_apply", OnCluster(cluster, check_mode=check_mode, **params | more))
 
 
 def read_stored(cluster: Live, variable: str, name: str) -> list[dict[str, str]]:
@@ -96,8 +90,8 @@ def test_attribute_is_shown_changed_left_alone_and_removed(
 
     declare(first.lower())
     diff = declare(then, check_mode=True)["diff"]
-    shown = [diff[side]["broker-b"]["attributes"] for side in ("before", "after")]
-    assert (shown, read_values()) == ([{name: first}, {name: then}], {first})
+    shown = [diff[side]["one"]["broker-b"][name] for side in ("before", "after")]
+    assert (shown, read_values()) == ([first, then], {first})
     assert not apply(cluster, variable, {"name": "one"})["changed"]
     assert (declare(then)["changed"], read_values()) == (True, {then})
     assert [declare(None)["changed"] for _ in range(2)] == [True, False]
@@ -113,7 +107,7 @@ def test_attribute_is_shown_changed_left_alone_and_removed(
         ("topics", {}, {"reserve.time": True}, "reserve.time: 'True' is not a number"),
         ("topics", {}, {"reserve.time": 10**9}, "is too long"),
         ("topics", {"retention": "30d"}, {"reserve.time": 1}, "1 contradicts retention: 30d"),
-        ("topics", {"lite": "yes"}, {"message.type": "FIFO"}, "FIFO contradicts lite: yes"),
+        ("topics", {"lite": "yes"}, {"message.type": "FIFO"}, "FIFO contradicts lite: True"),
         ("topics", {"lite": False}, {"message.type": "LITE"}, "LITE contradicts lite: False"),
         ("topics", {}, {"lite.topic.expiration": -1}, "lite.topic.expiration needs lite: true"),
         (
@@ -171,11 +165,13 @@ def test_no_attribute_gets_round_the_checks_of_unread_lite_topics(cluster: Live)
     cluster.run("message", "send", "chats", "hello", "--lite-topic", "chat-1")
     before = read_stored(cluster, "topics", "chats")
     shorter = {"lite.topic.expiration": 60}
-    assert "give the topic max_unread: 1" in declare(shorter, lite=True)["msg"]
+    assert "give chats max_unread: 1" in declare(shorter, lite=True)["msg"]
     assert "is a parent of lite topics" in declare({"message.type": "NORMAL"})["msg"]
-    for attributes in (shorter, {"reserve.time": 1}):
-        own_play = OnCluster(cluster, name="chats", attributes=attributes)
-        assert "is set by broker-trio topic create" in run("rmq_topic", own_play)["msg"]
+    for verb in ("create", "change"):
+        words = ("topic", verb, "chats", "--attributes")
+        assert "is a parent of" in cluster.run(*words, "message.type=NORMAL", code=1).stderr
+        for text in ('{"lite.topic.expiration": 60}', "reserve.time=1"):
+            assert "is set by broker-trio topic create" in cluster.run(*words, text, code=2).stderr
     assert read_stored(cluster, "topics", "chats") == before
 
 
@@ -187,5 +183,17 @@ def test_group_takes_attributes_with_signs(cluster: Live) -> None:
         "group", "change", "signed", "--attributes=-priority.factor", "--dry-run"
     )
     assert "no_effect" not in dry_run
-    for text in ("priority.factor=5", "{", '{"a": ' * 100_000):
+    for text in ("priority.factor", "{", '{"a": ' * 100_000):
         cluster.run("group", "change", "signed", "--attributes", text, code=2)
+
+
+def test_commands_read_attributes_without_signs_as_the_inventory_does(cluster: Live) -> None:
+    cluster.run("topic", "create", "bare", "--attributes", "message.type=fifo")
+    assert read_stored(cluster, "topics", "bare") == [{"message.type": "FIFO"}] * 2
+    cluster.run("topic", "change", "bare", "--attributes", "queue.type=SimpleCQ, -message.type")
+    assert read_stored(cluster, "topics", "bare") == [{"queue.type": "SimpleCQ"}] * 2
+    cluster.run("group", "create", "bare")
+    cluster.run("group", "change", "bare", "--attributes", "priority.factor=5")
+    assert read_stored(cluster, GROUPS, "bare") == [{"priority.factor": "5"}] * 2
+    refused = cluster.run("topic", "create", "typo", "--attributes", "message.typ=FIFO", code=2)
+    assert "is it message.type?" in refused.stderr

@@ -250,6 +250,11 @@ class LiteAdmin:
         return decode_body(response.body, response.serialize, LiteTopicList)
 
 
+def binding_attributes(parent: str, mode: lite.LiteMode) -> dict[str, str]:
+    """Return the attribute changes that make a group consume this parent's lite topics."""
+    return {f"+{lite.LITE_BIND_TOPIC}": parent, **_mode_attributes(mode)}
+
+
 def _mode_attributes(mode: lite.LiteMode) -> dict[str, str]:
     """Return the attribute changes that give a group this mode.
 

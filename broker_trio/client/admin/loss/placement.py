@@ -137,7 +137,7 @@ def _advise_on_no_fit(hours: int) -> str:
         return "give the topic a retention with --retention, or add a pair that is not reserved"
     return (
         "add a pair whose replicas both have these lines in the inventory and run the playbook "
-        "scale_out, or give a pair the first line and run the playbook site:\n"
+        "site, or give a pair the first line and run it:\n"
         f"    broker_retention: {retention_text(hours)}\n"
         "    broker_reserved: true\n"
         "  or without Ansible, in the files of its replicas:\n"

@@ -1,4 +1,4 @@
-"""Reads each pair's retention from the inventory, and places the inventory's topics on the pairs.
+"""Reads each pair's retention from the inventory, and finds the topics that no pair fits.
 
 A broker deletes all messages after one retention time. So a topic with a retention of its own goes
 to the pairs with the shortest retention that is long enough. A topic without one goes to every pair
@@ -7,8 +7,8 @@ that is not reserved (`broker_reserved`). A topic that no pair fits is *unplaced
 That rule is `place_topic`, which the commands apply to the running brokers. Here it finds mistakes
 before a host is changed, and covers pairs that do not run yet.
 
-Here a single broker counts as a pair too. site.yml, scale_out.yml and topics.yml report
-`placement_problems`, and topics.yml creates each topic on all but its `excluded_brokers`.
+Here a single broker counts as a pair too. site.yml and topics.yml report `placement_problems`, and
+topics.yml passes the `expected_brokers` to the commands.
 Retentions are in hours, and `NO_TOPIC_RETENTION` (0) stands for a topic without one. `declared_of`
 gives the inventory's variables of each broker on a host.
 """
@@ -31,6 +31,7 @@ from broker_trio.model.settings.placement import (
 )
 from broker_trio.store.config import StoreConfig
 
+from .hosts_down import down_hosts
 from .instances import Groups, HostVars, declared_of
 from .messages import playbook_command
 from .topics import normalized_entries
@@ -110,10 +111,15 @@ def topic_retention_hours(topic: Mapping[str, Any]) -> int:
     return read_retention(topic["retention"])
 
 
-def excluded_brokers(hostvars: HostVars, groups: Groups, topic: Mapping[str, Any]) -> list[str]:
-    """The inventory's brokers that one of its topics is not created on."""
-    pairs = pair_retentions(hostvars, groups)
-    return sorted(pairs.keys() - set(place_topic(topic_retention_hours(topic), pairs)))
+def expected_brokers(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
+    """The inventory's pairs, as the module rmq_apply takes them."""
+    down = {
+        name for host in down_hosts(groups, ["brokers"]) for name in _list_names(hostvars[host])
+    }
+    return [
+        {"name": name, "hours": one.hours, "reserved": one.is_reserved, "host_down": name in down}
+        for name, one in pair_retentions(hostvars, groups).items()
+    ]
 
 
 def _find_unplaced(hostvars: HostVars, groups: Groups) -> dict[str, int]:
@@ -158,7 +164,7 @@ def _advise_on_new_pair(hostvars: HostVars, groups: Groups, hours: int) -> str:
     hosts = [host for host in groups["brokers"] if first in _list_names(hostvars[host])]
     lines = [
         f"Give a pair broker_retention: {retention}, or add a reserved pair with these lines and "
-        f"run {playbook_command('scale_out')} (site, for a new cluster):"
+        f"run {playbook_command('site')}:"
     ]
     for number, host in enumerate(hosts):
         variables = hostvars[host]

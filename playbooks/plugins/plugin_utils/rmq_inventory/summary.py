@@ -72,18 +72,9 @@ def monitors_without_grafana(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def _list_paused_groups(hostvars: HostVars, groups: Groups) -> Iterator[str]:
-    """Yield a warning for each consumer group that topics.yml has left paused.
-
-    `applied_groups` is its loop over the groups (`consumers`), and `paused_on` is set in the result
-    of a paused one.
-    """
-    paused = {
-        result["consumers"]["name"]
-        for host in groups["nameservers"]
-        for result in hostvars[host].get("applied_groups", {}).get("results", [])
-        if result.get("paused_on")
-    }
-    for name in sorted(paused):
+    """Yield a warning for each consumer group that topics.yml has left paused."""
+    applied = (hostvars[host].get("applied_groups", {}) for host in groups["nameservers"])
+    for name in sorted({name for result in applied for name in result.get("paused", [])}):
         yield f"group {name} stays paused: broker-trio group resume {shlex.quote(name)}"
 
 

@@ -18,27 +18,27 @@ def cluster() -> Iterator[Live]:
 
 def test_topic_is_deleted_only_with_as_many_unread_messages_as_accepted(cluster: Live) -> None:
     def delete(**params: Any) -> dict[str, Any]:
-        return run("rmq_topic", OnCluster(cluster, name="orders", state="absent", **params))
+        entry = {"name": "orders", "state": "absent", **params}
+        return run("rmq_apply", OnCluster(cluster, kind="topic", entries=[entry]))
 
-    assert delete()["answer"]["loss"]["deletion"]["unread"] == 4
+    assert delete()["answer"]["changes"][0]["loss"]["deletion"]["unread"] == 4
     cluster.do(add_segment)
-    assert "6 unread messages are more than --max-unread 4" in delete(max_unread=4)["msg"]
+    assert "6 unread messages are more than max_unread 4" in delete(max_unread=4)["msg"]
     assert delete(max_unread=6)["changed"]
     assert "orders" not in cluster.json("topic", "list")["topics"]
 
 
 def test_shorter_expiration_of_lite_topics_is_guarded(cluster: Live) -> None:
     def declare(minutes: int, **params: Any) -> OnCluster:
-        played = OnCluster(
-            cluster, name="chats", queues=1, lite=True, lite_expiration_minutes=minutes, **params
-        )
-        run("rmq_topic", played)
+        entry = {"name": "chats", "queues": 1, "lite": True, "lite_expiration_minutes": minutes}
+        played = OnCluster(cluster, kind="topic", entries=[entry | params])
+        run("rmq_apply", played)
         return played
 
     declare(-1)
     cluster.run("group", "create", "bots", "--lite-parent", "chats", "--lite-mode", "wildcard")
     cluster.run("message", "send", "chats", "hello", "--lite-topic", "chat-1")
-    assert "give the topic max_unread: 1" in declare(60).result["msg"]
+    assert "give chats max_unread: 1" in declare(60).result["msg"]
     assert cluster.json("topic", "lite")["parents"][0]["expiration_minutes"] == -1
     assert "1 message of chats" in declare(60, even_with_messages=True).warned[0]
     assert declare(120).result["changed"], "a longer one deletes nothing sooner"

@@ -1,7 +1,6 @@
 """Modules as functions: with a command line that is played, and a unit's files in a directory."""
 
 import hashlib
-import json
 from pathlib import Path
 from typing import Any
 
@@ -9,119 +8,12 @@ import pytest
 
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import Ended, plugin
-from tests.unit.playbooks.plugins.modules.broker_list import BROKERS
-
-TOPIC = {
-    "name": "orders", "queues": 4, "write_queues": None, "perm": "rw",
-    "even_with_messages": False, "coming": [],
-}  # fmt: skip
-ROUTE = '{"brokers": [{"name": "a", "read_queues": %d, "write_queues": 4, "perm": "rw"}]}'
-
-
-def topic_at(read_queues: int) -> dict[str, tuple[int, str, str]]:
-    return {
-        "topic list": (0, '{"topics": ["orders"]}', ""),
-        "topic route orders": (0, ROUTE % read_queues, ""),
-        "cluster list": (0, BROKERS, ""),
-    }
-
-
-def test_a_topic_is_made_where_it_is_missing_only() -> None:
-    """One broker has it as wanted, the other gets it; nobody else is asked to change."""
-    played = Played(topic_at(4), **TOPIC, state="present")
-    assert run("rmq_topic", played)["changed"]
-    assert played.asked[3:] == ["topic create orders --queues 4 --perm rw --broker b"]
-
-
-@pytest.mark.parametrize(("minutes", "is_changed"), [(720, False), (-1, True)])
-def test_parent_gets_its_declared_expiration_on_every_broker(
-    minutes: int, is_changed: bool
-) -> None:
-    parents = [{"topic": "orders", "broker": "a", "expiration_minutes": minutes}]
-    responses = {**topic_at(4), "topic lite": (0, json.dumps({"parents": parents}), "")}
-    played = Played(responses, **TOPIC, state="present", lite=True, lite_expiration_minutes=720)
-    run("rmq_topic", played)
-    lite = "--lite --lite-expiration 720m"
-    change = f"topic create orders {lite} --broker a --yes --max-unread 0"
-    assert is_changed == (change in played.asked)
-    assert played.asked[-1] == f"topic create orders --queues 4 --perm rw {lite} --broker b"
-
-
-def test_check_mode_asks_and_changes_nothing() -> None:
-    """It says that it would change, and shows what, with the command line's own count."""
-    dry_run = "topic change orders --queues 4 --perm rw --dry-run"
-    plan = {"topic": "orders", "brokers": [], "done": False}
-    played = Played(
-        {**topic_at(8), dry_run: (0, json.dumps(plan), "")},
-        **TOPIC,
-        state="present",
-        check_mode=True,
-    )
-    result = run("rmq_topic", played)
-    assert (result["changed"], result["plan"]) == (True, plan)
-    assert result["diff"]["before"]["a"]["read_queues"] == 8
-    assert played.asked == ["topic list", "topic route orders", "cluster list", dry_run]
-
-
-@pytest.mark.parametrize("check", [False, True])
-@pytest.mark.parametrize(
-    ("params", "words"),
-    [
-        ({"state": "present"}, "topic change orders --queues 4 --perm rw"),
-        (
-            {"state": "present", "queues": 8, "write_queues": 2},
-            "topic change orders --read-queues 8 --write-queues 2 --perm rw",
-        ),
-        ({"state": "absent"}, "topic delete orders"),
-    ],
-)
-def test_change_that_strands_messages_fails_with_their_number(
-    params: dict[str, Any], words: str, check: bool
-) -> None:
-    """The exit code and the count are passed on, also in check mode."""
-    loss = {"topic": "orders", "loss": {"messages": 7}, "done": False}
-    words += " --dry-run" * check
-    responses = {**topic_at(16), words: (3, json.dumps(loss), "error: 7 messages in 6 queues …")}
-    played = Played(responses, **{**TOPIC, **params}, check_mode=check)
-    result = run("rmq_topic", played)
-    assert (result["failed"], result["rc"], result["answer"]) == (True, 3, loss)
-    assert "refused by a safety check, nothing was done: error: 7 messages" in result["msg"]
-    assert played.asked[-1] == words
-
-
-def test_the_inventory_can_say_yes_to_a_loss() -> None:
-    """`even_with_messages` is the command's --yes, of fewer queues as of a deletion."""
-    for state, words in (
-        ("present", "topic change orders --queues 4 --perm rw --yes"),
-        ("absent", "topic delete orders --yes"),
-    ):
-        params = {**TOPIC, "even_with_messages": True, "state": state}
-        played = Played(topic_at(8), **params)
-        assert run("rmq_topic", played)["changed"]
-        assert words in played.asked
-
-
-def test_brokers_that_the_run_adds_count_in_check_mode_only() -> None:
-    """They are not there yet; a run asks those that are."""
-    for check in (True, False):
-        responses = topic_at(4)
-        responses["cluster list"] = (0, '{"brokers": [{"broker": "a", "role": "master"}]}', "")
-        played = Played(responses, **{**TOPIC, "coming": ["b"]}, state="present", check_mode=check)
-        assert run("rmq_topic", played)["changed"] is check
-        assert len(played.asked) == 3
-
-
-def test_a_topic_as_wanted_is_unchanged() -> None:
-    """The second run says so."""
-    responses = topic_at(4)
-    responses["cluster list"] = (0, '{"brokers": [{"broker": "a", "role": "master"}]}', "")
-    assert not run("rmq_topic", Played(responses, **TOPIC, state="present"))["changed"]
 
 
 def test_a_failed_command_ends_in_its_own_words() -> None:
     """What the program printed, and what its exit code means."""
-    responses = {"topic list": (4, "", "error: no nameserver answered\n next: doctor")}
-    result = run("rmq_topic", Played(responses, **TOPIC, state="present"))
+    responses = {"topic apply -": (4, "", "error: no nameserver answered\n next: doctor")}
+    result = run("rmq_apply", Played(responses, kind="topic", entries=[{"name": "orders"}]))
     assert result["failed"]
     assert result["rc"] == 4
     assert (

@@ -1,6 +1,6 @@
-"""`rmq_topic` and `rmq_holdings` run the real commands against brokers that differ in retention."""
+"""`rmq_apply` and `rmq_holdings` run the real commands against brokers that differ in retention."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import pytest
@@ -9,8 +9,8 @@ from tests.unit.cli.live import Live
 from tests.unit.cli.retentions import list_perms, live_with_retentions
 from tests.unit.playbooks.modules import OnCluster, run
 
-MONTH = {"retention_hours": 720, "excluded": ["broker-a", "broker-c"]}
-PLAIN = {"excluded": ["broker-b", "broker-c"]}
+MONTH = {"retention": "30d"}
+PLAIN: dict[str, Any] = {}
 
 
 @pytest.fixture(scope="module")
@@ -19,14 +19,22 @@ def cluster() -> Iterator[Live]:
         yield running
 
 
-def apply(cluster: Live, name: str, **params: Any) -> dict[str, Any]:
-    return run("rmq_topic", OnCluster(cluster, name=name, **params))
+def apply(
+    cluster: Live,
+    name: str,
+    *,
+    check_mode: bool = False,
+    brokers: Sequence[dict[str, Any]] = (),
+    **keys: Any,
+) -> dict[str, Any]:
+    params = {"kind": "topic", "entries": [{"name": name, **keys}], "brokers": brokers}
+    return run("rmq_apply", OnCluster(cluster, check_mode=check_mode, **params))
 
 
 @pytest.mark.parametrize(("params", "broker"), [(MONTH, "broker-b"), (PLAIN, "broker-a")])
 def test_topic_is_placed_once(cluster: Live, params: dict[str, Any], broker: str) -> None:
     name = f"on-{broker}"
-    assert list(apply(cluster, name, check_mode=True, **params)["diff"]["after"]) == [broker]
+    assert list(apply(cluster, name, check_mode=True, **params)["diff"]["after"][name]) == [broker]
     assert [apply(cluster, name, **params)["changed"] for _ in range(2)] == [True, False]
     assert list_perms(cluster, name) == {broker: "rw"}
 
@@ -36,12 +44,10 @@ def test_retention_is_changed_left_alone_and_removed(cluster: Live) -> None:
         return cluster.json("topic", "describe", "audit")["retention"]["promised_hours"]
 
     apply(cluster, "audit", **MONTH)
-    assert apply(cluster, "audit", **MONTH | {"retention_hours": 168})["changed"]
-    undeclared = OnCluster(cluster, name="audit", **PLAIN)
-    assert not run("rmq_topic", undeclared)["changed"]
-    assert "add retention: 168h" in undeclared.warned[0]
+    assert apply(cluster, "audit", retention="7d")["changed"]
+    assert not apply(cluster, "audit")["changed"]
     assert (read_promise(), list(list_perms(cluster, "audit"))) == (168, ["broker-b"])
-    assert apply(cluster, "audit", retention_hours=0, **PLAIN)["changed"]
+    assert apply(cluster, "audit", retention="none")["changed"]
     assert (read_promise(), len(list_perms(cluster, "audit"))) == (None, 2)
 
 
@@ -54,6 +60,31 @@ def test_topic_on_a_shorter_retention_is_refused_until_it_is_closed_there(cluste
     assert not apply(cluster, "orders", **MONTH)["changed"]
     assert apply(cluster, "orders", queues=9, **MONTH)["changed"]
     assert list_perms(cluster, "orders") == {"broker-a": "r", "broker-b": "rw"}
+
+
+@pytest.mark.parametrize("broker", ["broker-a", "new"])
+def test_check_mode_plans_with_the_retention_that_the_run_will_give(
+    cluster: Live, broker: str
+) -> None:
+    brokers = [{"name": broker, "hours": 20_000}]
+    planned = apply(cluster, "ages", retention="800d", check_mode=True, brokers=brokers)
+    assert list(planned["diff"]["after"]["ages"]) == [broker]
+    assert apply(cluster, "ages", retention="800d", brokers=brokers)["failed"]
+    assert "ages" not in cluster.json("topic", "list")["topics"]
+
+
+def test_check_mode_counts_the_loss_of_a_topic_whose_brokers_will_change(cluster: Live) -> None:
+    apply(cluster, "shrunk")
+    cluster.do(lambda it: it.send("shrunk", b"x", queue=5, broker="broker-a"))
+    brokers = [{"name": "broker-a", "hours": 20_000}]
+    refused = apply(cluster, "shrunk", queues=1, retention="800d", check_mode=True, brokers=brokers)
+    assert "could not be read any more" in refused["msg"]
+
+
+def test_topic_waits_for_its_pair_instead_of_going_to_the_next_best(cluster: Live) -> None:
+    brokers = [{"name": "away", "hours": 168, "host_down": True}]
+    assert not apply(cluster, "weekly", retention="7d", brokers=brokers)["changed"]
+    assert "weekly" not in cluster.json("topic", "list")["topics"]
 
 
 def test_pair_is_not_empty_before_a_retention_has_passed(cluster: Live) -> None:

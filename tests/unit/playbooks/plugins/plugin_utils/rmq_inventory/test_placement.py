@@ -42,10 +42,14 @@ def test_pairs_of_one_host_differ_in_retention() -> None:
     assert f.cluster_problems(*found) == []
 
 
-def test_topics_stay_off_the_pairs_that_do_not_fit() -> None:
-    topics = [*AUDIT, {"name": "day", "retention": "24h"}, {"name": "no", "retention": "none"}]
-    excluded = [f.excluded_brokers(*with_archive(), topic) for topic in topics]
-    assert excluded == [["broker-a"], ["archive"], ["archive"], ["archive"]]
+def test_commands_learn_each_pairs_retention_and_whether_a_host_is_down() -> None:
+    hostvars, groups = with_archive()
+    assert f.expected_brokers(hostvars, groups) == [
+        {"name": "broker-a", "hours": 72, "reserved": False, "host_down": False},
+        {"name": "archive", "hours": 720, "reserved": True, "host_down": False},
+    ]
+    expected = f.expected_brokers(hostvars, {**groups, "hosts_down": ["a1"]})
+    assert [each["host_down"] for each in expected] == [True, True]
 
 
 @pytest.mark.parametrize(("hours", "fits"), [(720, True), ("30 days", True), ("719", False)])

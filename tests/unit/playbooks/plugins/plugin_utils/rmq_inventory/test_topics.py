@@ -5,8 +5,10 @@ from typing import Any
 
 import pytest
 
+from broker_trio.model.settings.attribute_values import Kind
+from broker_trio.model.settings.declared_entries import ALIASES, STRUCTS
 from tests.unit.playbooks.inventories import pair_of
-from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, inventory_module, page_of
+from tests.unit.playbooks.playbooks import filters, page_of
 from tests.unit.playbooks.secured_fleet import Running
 from tests.unit.playbooks.tasks import find_task
 
@@ -45,7 +47,8 @@ def test_key_without_a_near_one_gets_the_list_of_keys() -> None:
     ],
 )
 def test_command_lines_spelling_is_accepted(variable: str, written: Any, meant: Any) -> None:
-    assert [{"name": "a", **meant}] == f.normalized_entries([{"name": "a", **written}], variable)
+    base = {"name": "a", "lite": True} if variable == "topics" else {"name": "a"}
+    assert [base | meant] == f.normalized_entries([base | written], variable)
 
 
 @pytest.mark.parametrize(
@@ -64,6 +67,15 @@ def test_command_lines_spelling_is_accepted(variable: str, written: Any, meant: 
         ("topics", {"name": "a", "lite_expiration_minutes": "1M"}, "could be minutes or months"),
         ("topics", {"name": "a", "retention": "ask finance"}, "is not a retention"),
         ("topics", {"name": "a", "retention": "120M"}, "could be minutes or months"),
+        ("topics", {"name": "a b"}, "a b"),
+        ("topics", {"name": "a", "queues": 0}, "queues: '0' is not a number from 1"),
+        ("topics", {"name": "a", "queues": True}, "'True' is not a number"),
+        ("topics", {"name": "a", "write_queues": 9}, "no consumer could read"),
+        ("topics", {"name": "a", "perm": "x"}, "'x' is none of r, rw, w"),
+        ("topics", {"name": "a", "state": "gone"}, "'gone' is none of absent, present"),
+        ("topics", {"name": "a", "lite_expiration": "1h"}, "needs lite: true"),
+        (GROUPS, {"name": "a", "lite_mode": "wildcard"}, "lite_mode needs lite_parent"),
+        (GROUPS, {"name": "a", "lite_parent": "b", "filter_wait": 0}, "has no filters"),
         (GROUPS, {"name": "a", "disable": True, "enabled": True}, "contradicts disable: True"),
         (GROUPS, {"name": "a", "filter_wait": "soon"}, "filter_wait: 'soon'"),
     ],
@@ -82,13 +94,27 @@ def test_entry_with_a_mistake_is_refused_and_never_applied(
     assert task.evaluate("fail_msg", given) == problem
 
 
-@pytest.mark.parametrize(("variable", "item"), [("topics", "topic"), (GROUPS, "consumers")])
-def test_every_known_key_is_applied_and_documented(variable: str, item: str) -> None:
-    topics = inventory_module("topics")
-    applied = set(re.findall(rf"\b{item}\.(\w+)", (PLAYBOOKS / "topics.yml").read_text()))
-    assert set(topics.KEYS[variable]) == applied
+@pytest.mark.parametrize("kind", STRUCTS)
+def test_every_known_key_is_documented(kind: Kind) -> None:
     documented = {"name", *re.findall(r"`(\w+)", page_of("topics.yml"))}
-    assert {*applied, *topics.ALIASES[variable]} <= documented
+    assert {*STRUCTS[kind].__struct_fields__, *ALIASES[kind]} <= documented
+
+
+def test_entry_may_be_repeated_but_not_contradicted() -> None:
+    assert f.topic_problems({"topics": [{"name": "a"}, {"name": "a"}]}) == []
+    topics = [{"name": "a"}, {"name": "a", "state": "absent"}]
+    assert f.topic_problems({"topics": topics}) == ["topics: a: two entries differ; merge them"]
+
+
+@pytest.mark.parametrize(
+    ("topics", "groups", "ends"),
+    [([], None, True), ([{"name": "a"}], [], False), ([], [{"name": "a"}], False)],
+)
+def test_playbook_does_nothing_only_if_nothing_is_declared(
+    topics: Any, groups: Any, ends: bool
+) -> None:
+    task = find_task("topics.yml", "End here", "when")
+    assert task.evaluate("when", {"topics": topics, GROUPS: groups}) is ends
 
 
 @pytest.mark.parametrize(
@@ -101,11 +127,7 @@ def test_unknown_key_of_an_account_is_refused(keys: Any, unknown: str) -> None:
 
 def test_summary_names_a_group_that_stays_paused() -> None:
     hostvars, groups = pair_of(0, 1)
-    results = [
-        {"consumers": {"name": "odd|h"}, "paused_on": ["broker-a"]},
-        {"consumers": {"name": "billing"}, "paused_on": []},
-    ]
-    hostvars["ns1"]["applied_groups"] = {"results": results}
+    hostvars["ns1"]["applied_groups"] = {"paused": ["odd|h"]}
     summary = f.deployment_summary(hostvars, groups, "0.13.0-0a")
     assert [line for line in summary if "paused" in line] == [
         "warning: group odd|h stays paused: broker-trio group resume 'odd|h'"

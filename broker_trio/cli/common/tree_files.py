@@ -1,0 +1,67 @@
+"""Reads the JSON or YAML file that a command such as `account apply` or `topic apply` is given."""
+
+import json
+from typing import Any, BinaryIO, Final
+
+from broker_trio.installation import install_hint
+from broker_trio.model.parse.files import read_limited
+from broker_trio.model.parse.mistakes import yaml_mistake
+from broker_trio.model.parse.text_files import decode_text
+from broker_trio.ops.errors import Failure
+
+FILE_BYTES_MAX: Final = 32 << 20
+
+
+def read_tree(file: BinaryIO, *, all_text: bool = False) -> Any:
+    """The content of a JSON or YAML file. Raises `OSError`, or `Failure`, which quotes none of it.
+
+    `all_text` keeps YAML's numbers and booleans as they are written, such as the secret 01234567.
+    """
+    name = getattr(file, "name", "<stdin>")
+    data = read_limited(file, FILE_BYTES_MAX)
+    try:
+        return _parse_json_or_yaml(decode_text(data), all_text=all_text)
+    except (ValueError, RecursionError) as error:
+        raise Failure(f"{name}: {error}") from None
+
+
+def _parse_json_or_yaml(text: str, *, all_text: bool) -> Any:
+    if not text.strip():
+        raise ValueError("it is empty")
+    try:
+        return json.loads(text)
+    except json.JSONDecodeError as error:
+        problem = f"line {error.lineno} is not JSON"
+    try:
+        # PyYAML comes only with the extra `ops`.
+        import yaml  # noqa: PLC0415
+    except ImportError:
+        hint = install_hint("PyYAML")
+        raise ValueError(f"{problem}, and YAML needs the package PyYAML: {hint}") from None
+    try:
+        root = yaml.compose(text, yaml.BaseLoader)
+        tree = yaml.load(text, yaml.BaseLoader if all_text else yaml.SafeLoader)  # noqa: S506
+    # Bad YAML tags raise the last three.
+    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:
+        mark = getattr(error, "problem_mark", None)
+        if mark is None:
+            raise ValueError("it is neither JSON nor YAML") from None
+        cause = yaml_mistake(text, mark.line)
+        problem = f"line {mark.line + 1} is neither JSON nor YAML"
+        raise ValueError(f"{problem}: {cause}" if cause else problem) from None
+    if isinstance(root, yaml.MappingNode):
+        _refuse_repeated_keys([key for key, _ in root.value])
+    return tree
+
+
+def _refuse_repeated_keys(keys: list[Any]) -> None:
+    """Raise `ValueError` for a repeated key, as in two concatenated files.
+
+    YAML would silently keep only the last value.
+    """
+    seen = set()
+    for key in keys:
+        if key.value in seen:
+            line = key.start_mark.line + 1
+            raise ValueError(f"line {line} repeats a key, and would replace it: merge the two")
+        seen.add(key.value)

@@ -1,0 +1,38 @@
+"""Deletes a consumer group, for `group delete` and `group apply`."""
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from broker_trio.client.admin.guard import (
+    Loss,
+    LossRefused,
+    find_confirmed_loss,
+    must_count,
+    refuse,
+)
+from broker_trio.ops.actions.consent import Consent
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.admin import Admin
+
+
+async def delete_unused(
+    admin: "Admin", name: str, consent: Consent, *, keep_offsets: bool
+) -> list[str]:
+    """Delete a group. Raises `LossRefused` also for members online, whose pulls would fail."""
+    if not must_count(consent["accept_loss"]):
+        return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
+    loss = Loss()
+    try:
+        await admin.groups.delete(name, offsets=not keep_offsets, dry_run=True)
+    except LossRefused as refusal:
+        loss = refusal.loss
+    online = await admin.connections.consumers(name)
+    loss = msgspec.structs.replace(loss, members=len(online.members) if online else 0)
+    refuse(
+        loss,
+        f"group {name} has {loss.members} members online and {loss.messages} unconsumed messages",
+        confirmed=find_confirmed_loss(consent["accept_loss"]),
+    )
+    return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
