@@ -28,7 +28,10 @@ if TYPE_CHECKING:
     from broker_trio.ops.install.inventory import NewCluster
 
 ANSWERS_BYTES_MAX: Final = 64 << 10
-WITH_OPTIONS: Final = "broker-trio init DIRECTORY --nameservers HOST,… --broker MASTER,SLAVE"
+WITH_OPTIONS: Final = (
+    "broker-trio init DIRECTORY --hosts HOST,HOST,HOST, "
+    "or --nameservers HOST,… --broker MASTER,SLAVE"
+)
 T = TypeVar("T")
 Command = Callable[..., None]
 
@@ -45,6 +48,12 @@ def list_option(name: str, metavar: str, text: str) -> Callable[[Command], Comma
 @click.command()
 @click.argument("directory", type=click.Path(file_okay=False, path_type=Path))
 @click.option("--name", help="The cluster's name. Default: that of DIRECTORY.")
+@list_option(
+    "--hosts",
+    "HOST,HOST,HOST",
+    "Three hosts, each with a nameserver and a replica. For another layout, use --nameservers "
+    "and --broker.",
+)
 @list_option("--nameservers", "HOST,…", "Three are recommended.")
 @click.option(
     "--broker",
@@ -78,6 +87,7 @@ def init(
     directory: Path,
     *,
     name: str | None,
+    hosts: str | None,
     nameservers: str | None,
     brokers: tuple[str, ...],
     pairs: str | None,
@@ -93,13 +103,19 @@ def init(
 ) -> None:
     """Write a new inventory with a CA and secrets into DIRECTORY.
 
-    Without --nameservers or --broker, it asks for all that the options leave out.
+    Without --hosts, or both --nameservers and --broker, it asks for all that the options leave
+    out. For three nameservers, it proposes a replica on each of their hosts.
     """
     require_cryptography()
     # This module needs the extra `ops`, so each function imports it after that check.
     from broker_trio.ops.install import inventory as new  # noqa: PLC0415
 
     new.refuse_used(directory)
+    if hosts is not None:
+        if nameservers is not None or brokers:
+            raise click.UsageError("--hosts cannot be combined with --nameservers or --broker")
+        nameservers = ",".join(read_option("--hosts", hosts, new.read_three_hosts))
+        brokers = (nameservers,)
     questions = Questions(asking=not (nameservers and brokers))
     value = questions.value
 
@@ -112,14 +128,18 @@ def init(
 
     own_name = directory.resolve().name
     user = ssh_user or getpass.getuser()
+    cluster_name = value("--name", name, "Cluster name", new.read_name, own_name)
+    question = "Nameservers (HOST,HOST,HOST; the brokers can share these three hosts)"
+    nameserver_hosts = value("--nameservers", nameservers, question, some_hosts)
     cluster = new.NewCluster(
-        name=value("--name", name, "Cluster name", new.read_name, own_name),
-        nameservers=value("--nameservers", nameservers, "Nameservers (HOST,…)", some_hosts),
+        name=cluster_name,
+        nameservers=nameserver_hosts,
         brokers=value(
             "--broker",
             " ".join(brokers) or None,
             "Brokers (MASTER,SLAVE …; MASTER,SLAVE,LEARNER needs 50 % more disk)",
             some_brokers,
+            new.propose_broker(nameserver_hosts),
         ),
         proxies=value(
             "--proxies", proxies, "gRPC proxies (HOST,… or empty: the nameservers)", new.read_hosts
@@ -192,7 +212,7 @@ def with_failover_layout(
     has_pair = any(len(hosts) > 1 for hosts in cluster.brokers)
     if not has_pair:
         questions.asking = False
-    question = "A broker uses one core. Pairs on each two hosts (up to a host's cores)"
+    question = "A broker uses one core. Pairs on the same hosts (up to a host's cores)"
     count = questions.value("--pairs", pairs, question, new.read_pair_count, "1")
     if count > 1 and not has_pair:
         problem = f"{count} pairs need two hosts; name them as --broker MASTER,SLAVE"
@@ -219,6 +239,14 @@ def with_failover_layout(
 
 def missing() -> NoReturn:
     raise ValueError("name at least one host")
+
+
+def read_option(option: str, text: str, read: Callable[[str], T]) -> T:
+    """Return what `read` makes of the text. Its `ValueError` becomes a usage error."""
+    try:
+        return read(text.strip())
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint=option) from error
 
 
 def is_typed() -> bool:
@@ -257,13 +285,7 @@ class Questions:
         A person is asked again after a wrong answer. A wrong line of a pipe is a usage error,
         because the next line answers another question.
         """
-
-        def checked(text: str) -> T:
-            try:
-                return read(text.strip())
-            except ValueError as error:
-                raise click.BadParameter(str(error), param_hint=option) from error
-
+        checked = partial(read_option, option, read=read)
         if given is not None or not self.asking:
             return checked(default if given is None else given)
         ended = f"the input ended at the question for {option}; nothing was written"

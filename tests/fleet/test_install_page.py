@@ -24,11 +24,9 @@ from tests.fleet.plays import PLAY_SECONDS, booted, figure
 
 pytestmark = pytest.mark.fleet
 
-EXAMPLE = HostCounts(pairs=2, nameservers=3, monitors=1)
+EXAMPLE = HostCounts(nodes=3, monitors=1)
 HOSTS = {
-    "10.20.0.11": "ns1", "10.20.0.12": "ns2", "10.20.0.13": "ns3", "10.20.0.31": "monitor1",
-    "10.20.0.21": "broker-a0", "10.20.0.22": "broker-a1",
-    "10.20.0.23": "broker-b0", "10.20.0.24": "broker-b1",
+    "10.20.0.11": "node1", "10.20.0.12": "node2", "10.20.0.13": "node3", "10.20.0.31": "monitor1",
 }  # fmt: skip
 SHOP_SECRET = "the-secret-of-the-shop"
 EDITOR = f"""#!/bin/sh -e
@@ -62,7 +60,7 @@ def provision(lab: Lab) -> None:
     """Give each host the page's ssh user, with a strict umask."""
     for host in lab.plan.hosts:
         lab.execute(host.name, "bash", "-ec", PROVISION)
-    *ssh, name = lab.ssh_command("ns1")
+    *ssh, name = lab.ssh_command("node1")
     umask = subprocess.check_output([*ssh, f"operator@{name}", "sudo sh -c umask"], text=True)
     assert umask == "0027\n"
 
@@ -107,7 +105,7 @@ def send_by_grpc(lab: Lab, home: Path, topic: str) -> subprocess.CompletedProces
     secret = home / "shop.secret"
     secret.touch(0o600)
     secret.write_text(SHOP_SECRET)
-    hosts = [host.address for host in lab.plan.hosts if host.group == "nameservers"]
+    hosts = [host.address for host in lab.plan.hosts if "nameservers" in host.inventory_groups]
     words = [str(home / "bin/broker-trio"), "ledger", "write", topic, "--json"]
     words += ["-o", str(home / f"{topic}.cbor")]
     words += [f"--proxy={host}:8081" for host in hosts] + ["--count", str(len(hosts))]
@@ -140,10 +138,10 @@ def test_install_page_deploys_a_secured_monitored_cluster(tmp_path: Path) -> Non
     )
     assert "first order" in output.splitlines()
     assert signed.returncode == 0, signed.stderr
-    assert json.loads(signed.stdout)["acknowledged"] == EXAMPLE.nameservers
+    assert json.loads(signed.stdout)["acknowledged"] == EXAMPLE.nodes
     assert ":8081: shop may not Pub on Topic:payroll" in denied.stderr
-    assert output.count(':8083/metrics"') == EXAMPLE.nameservers
-    assert {"broker-a", "broker-b"} <= set(output.splitlines()), "the console's first page"
+    assert output.count(':8083/metrics"') == EXAMPLE.nodes
+    assert "broker-a" in output.splitlines(), "the console's first page"
     assert "Broker Trio / Overview" in output.splitlines(), "Grafana's home page"
     assert not secrets.strip(), "the console's host has the cluster secret"
     targets = re.findall(r'"scrapeUrl":"(https?)://([\d.]+):.*\n"health":"(\w+)"', output)

@@ -29,6 +29,7 @@ from broker_trio.ops.security.vault_files import HIDDEN_TLS, VARIABLES
 
 OPERATOR_SECRET: Final = ".operator.secret"  # noqa: S105 - the name of a file
 NAMESERVERS_ADVISED: Final = 3
+REPLICAS_MAX: Final = 3
 PAIRS_MAX: Final = 64  # on the same two hosts
 PORT_STEP: Final = 10  # between the brokers of a host
 HTTP_OFFSET: Final = 2
@@ -132,6 +133,25 @@ def read_broker(text: str) -> tuple[str, ...]:
             f"{text!r} is not one host, or different ones as MASTER,SLAVE or MASTER,SLAVE,LEARNER"
         )
     return hosts
+
+
+def read_three_hosts(text: str) -> tuple[str, ...]:
+    """The hosts of a cluster in which each has a nameserver and a replica."""
+    hosts = read_hosts(text)
+    if len(hosts) != REPLICAS_MAX:
+        raise ValueError(
+            f"{text!r} is not three different hosts; "
+            "for another layout, use --nameservers and --broker"
+        )
+    return hosts
+
+
+def propose_broker(nameservers: tuple[str, ...]) -> str:
+    """MASTER,SLAVE,LEARNER on the hosts of three nameservers; "" for any other number.
+
+    Whichever of these hosts is lost, a majority of the nameservers and two copies are left.
+    """
+    return ",".join(nameservers) if len(nameservers) == REPLICAS_MAX else ""
 
 
 def read_networks(text: str) -> tuple[str, ...]:
@@ -286,8 +306,7 @@ def _main_text(cluster: NewCluster) -> str:
 def _hosts_text(cluster: NewCluster) -> str:
     """Return the text of hosts.yml, which lists each host in the group of each of its jobs.
 
-    A host with several jobs is named after its first broker, else after its first job. Only its
-    first entry has its address.
+    Only a host's first entry has its address.
     """
     replicas = defaultdict[str, list[str]](list)
     broker_hosts = dict[str, str]()
@@ -327,8 +346,14 @@ def _hosts_text(cluster: NewCluster) -> str:
 
 
 def _name_hosts(cluster: NewCluster, broker_hosts: dict[str, str]) -> dict[str, str]:
-    """Return the name of each address. The hosts without a broker are numbered without gaps."""
-    names = dict(broker_hosts)
+    """Return the name of each address.
+
+    A host with a nameserver and a broker is a node. Its name has no `broker_id`, so its
+    replacement can simply take the next number. Any other host is named after its first broker,
+    else after its first job. Numbers have no gaps.
+    """
+    nodes = [address for address in cluster.nameservers if address in broker_hosts]
+    names = broker_hosts | {address: f"node{number}" for number, address in enumerate(nodes, 1)}
     jobs = {
         "ns": cluster.nameservers,
         "monitor": cluster.monitors,

@@ -18,9 +18,9 @@ def init(directory: Path, *words: str, answers: str = "") -> Result:
     return CliRunner().invoke(cli, ["init", str(directory), *words], input=answers)
 
 
-def replicas(hosts: Rendered) -> list[tuple[str, int, str]]:
+def replicas(hosts: Rendered, host: str = "ns1") -> list[tuple[str, int, str]]:
     found = hosts.say(
-        "ns1", "base", "hostvars | broker_trio.cluster.all_instances(groups['brokers'])"
+        host, "base", "hostvars | broker_trio.cluster.all_instances(groups['brokers'])"
     )
     return sorted((each["name"], each["id"], each["address"]) for each in found)
 
@@ -73,17 +73,17 @@ def test_a_third_replica_is_offered_with_its_cost_and_can_be_named(tmp_path: Pat
 
 @pytest.mark.parametrize(
     ("words", "expected"),
-    [((), ["broker-a0"]), (("--proxies=10.0.0.7,10.0.0.1",), ["proxy1", "broker-a0"])],
+    [((), ["node1"]), (("--proxies=10.0.0.7,10.0.0.1",), ["proxy1", "node1"])],
 )
 def test_proxies_run_on_the_nameservers_unless_hosts_are_named(
     words: tuple[str, ...], expected: list[str], tmp_path: Path
 ) -> None:
     init(tmp_path, *SMALL, "--name=shop", *words)
     hosts = Rendered(tmp_path)
-    assert hosts.say("broker-a0", "base", "groups | broker_trio.cluster.proxy_hosts") == expected
+    assert hosts.say("node1", "base", "groups | broker_trio.cluster.proxy_hosts") == expected
     assert (
         hosts.say(
-            "broker-a0",
+            "node1",
             "base",
             "hostvars | broker_trio.cluster.cluster_problems(groups, s)",
             s=SETTINGS,
@@ -92,12 +92,50 @@ def test_proxies_run_on_the_nameservers_unless_hosts_are_named(
     )
 
 
-def test_host_of_a_broker_is_named_after_it_whatever_else_it_runs(tmp_path: Path) -> None:
-    init(tmp_path, "--name=shop", "--nameservers=a,b,c", "--broker=b,a", "--monitors=a,d")
+def test_three_hosts_each_get_a_nameserver_and_a_replica(tmp_path: Path) -> None:
+    done = init(tmp_path, "--name=shop", "--hosts=10.0.0.1,10.0.0.2,10.0.0.3")
+    assert "broker-a: master 10.0.0.1, slave 10.0.0.2, learner 10.0.0.3" in done.stdout
+    hosts = Rendered(tmp_path)
+    groups = hosts.say("node1", "base", "[groups.nameservers, groups.brokers]")
+    assert groups == [["node1", "node2", "node3"]] * 2
+    assert replicas(hosts, "node1") == [("broker-a", n, f"10.0.0.{n + 1}:10911") for n in range(3)]
+    problems = "hostvars | broker_trio.cluster.cluster_problems(groups, s)"
+    assert hosts.say("node1", "base", problems, s=SETTINGS) == []
+
+
+@pytest.mark.parametrize("is_typed", [True, False])
+def test_three_nameservers_are_proposed_as_the_hosts_of_the_replicas(
+    is_typed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("broker_trio.cli.init.is_typed", lambda: is_typed)
+    asked = init(tmp_path / "asked", answers="shop\na,b,c\n" + "\n" * 8)
+    assert ("[a,b,c]" in asked.output) is is_typed
+    init(tmp_path / "given", "--name=shop", "--hosts=a,b,c")
+    assert (tmp_path / "asked/hosts.yml").read_text() == (tmp_path / "given/hosts.yml").read_text()
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("--hosts=a,b",),
+        ("--hosts=a,b,a",),
+        ("--hosts=a,b,c,d",),
+        ("--hosts=a,b,c", "--nameservers=d"),
+        ("--hosts=a,b,c", "--broker=d,e"),
+    ],
+)
+def test_hosts_option_is_refused_for_another_layout(words: tuple[str, ...], tmp_path: Path) -> None:
+    done = init(tmp_path / "new", *words)
+    assert (done.exit_code, (tmp_path / "new").exists()) == (2, False)
+    assert "--hosts" in done.stderr
+
+
+def test_host_of_a_broker_is_named_after_it_unless_it_has_a_nameserver(tmp_path: Path) -> None:
+    init(tmp_path, "--name=shop", "--nameservers=c,b", "--broker=b,a", "--monitors=a,d")
     groups = "[groups.nameservers, groups.brokers, groups.monitors] | map('sort')"
     hosts = Rendered(tmp_path)
     assert hosts.say("ns1", "base", groups) == [
-        ["broker-a0", "broker-a1", "ns1"], ["broker-a0", "broker-a1"], ["broker-a1", "monitor1"],
+        ["node1", "ns1"], ["broker-a1", "node1"], ["broker-a1", "monitor1"],
     ]  # fmt: skip
     assert replicas(hosts) == [("broker-a", 0, "b:10911"), ("broker-a", 1, "a:10911")]
 
