@@ -19,6 +19,11 @@ LINK: Final = re.compile(r"\[(?P<name>\w+)\]\((?P=name)\.md\)")
 """A link to another runbook. Runbooks have no other links, because the manual does not ship."""
 SYMPTOMS: Final = "Symptoms"
 """The name of the runbook that belongs to no alert, and leads from a symptom to a command."""
+IF_HOST_LOST: Final = (
+    "if a host is lost for good, replace it: see docs/operating/lost-host.md, "
+    "or broker-trio runbook HostDown"
+)
+"""What a status says beside a server that does not respond."""
 NEAR_NAMES_MAX: Final = 5
 NAME_CHARS_MAX: Final = 60
 

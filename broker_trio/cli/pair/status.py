@@ -50,6 +50,7 @@ from broker_trio.ops.connection.advice import nameserver_option, next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.integrity.texts import describe_store
+from broker_trio.ops.runbooks import IF_HOST_LOST
 from broker_trio.ops.text import one_line, time_text
 
 # In words, each action that a replica may report as the one that it `would` take next by itself.
@@ -133,6 +134,8 @@ def _print_pair(
     print_table("", ("nameserver", "epoch", "master", "copies"), _nameserver_rows(view))
     for address, text in sorted(view.silent.items()):
         click.echo(f"silent: {address}: {text.removeprefix(f'{address}: ')}")
+    if view.silent:
+        click.echo(IF_HOST_LOST)
     if work:
         click.echo("\n" + "\n".join(one["text"] for one in work))
     click.echo("\n" + "\n".join(list_store_lines(view)))

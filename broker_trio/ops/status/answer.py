@@ -14,7 +14,7 @@ ServerKind = Literal["nameserver", "broker", "proxy"]
 ServerRole = Literal["master", "slave", "learner", ""]
 ConcernKind = Literal[
     "nameserver", "broker", "proxy", "pair", "restart", "settings", "group", "topic", "alert",
-    "unobserved",
+    "unobserved", "host",
 ]  # fmt: skip
 ConcernLevel = Literal["act", "wait", "note"]
 """A person must act; the cluster is expected to recover by itself; or it is only good to know."""

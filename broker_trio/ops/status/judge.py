@@ -13,6 +13,7 @@ from broker_trio.client.admin.pairs.report import PairReport
 from broker_trio.model.plurals import counted
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.diagnosis.causes import command
+from broker_trio.ops.runbooks import IF_HOST_LOST
 from broker_trio.ops.status.answer import (
     BackupStatus,
     ClusterStatus,
@@ -133,6 +134,8 @@ def _judge_servers(servers: Sequence[ServerStatus]) -> Iterator[Concern]:
                 text=f"{locate(one)} {one.problem}",
                 command=DOCTOR if one.is_up else _examine_host(one),
             )
+    if not all(one.is_up for one in servers):
+        yield Concern(level="note", kind="host", subject="all", text=IF_HOST_LOST)
     for one in servers:
         if one.pending_restart:
             yield Concern(

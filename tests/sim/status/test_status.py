@@ -98,6 +98,7 @@ async def test_dead_replica_is_named_and_no_automatic_action_is_advised(
     assert status.has_reached("writable")
     assert status.pairs[0].failover == ("automatic" if replicas == 3 else "no")
     assert status.next_command == f"on {dead.host}: sudo broker-trio doctor --host"
+    assert sum("docs/operating/lost-host.md" in one.text for one in status.concerns) == 1
     await send(cluster, ["it is writable indeed"], "t")
 
 

@@ -131,3 +131,13 @@ def test_a_pause_that_one_replica_refuses_names_the_other(run, pair):
     act = pair.act
     pair.act = lambda at, action: act(at, action) if at == ADDRESSES[A] else no(1)
     assert "done on broker-a/1, and not on broker-a/2" in run("pair", "pause", NAME, code=1).stderr
+
+
+@pytest.mark.parametrize(("dead", "name"), [(A, "broker-a/1"), (B, "broker-a/2")])
+def test_a_dead_replica_stays_in_the_table_with_the_way_to_replace_it(run, pair, dead, name):
+    assert "lost-host.md" not in run("pair", "status", NAME).stdout
+    pair.down.add(ADDRESSES[dead])
+    printed = run("pair", "status", NAME, code=1).stdout
+    rows = [line.split()[:4] for line in printed.splitlines()]
+    assert [name, ADDRESSES[dead], "no", "response"] in rows
+    assert "see docs/operating/lost-host.md" in printed
