@@ -1,8 +1,8 @@
 """Plans the test hosts that `broker-trio lab` boots: names, groups, addresses, disks and mounts.
 
 `lab up` makes a `LabPlan` from its options, and machines.py saves and boots it. A host's `group` is
-its Ansible inventory group, and a pair has two hosts. A *node* is in two groups: it has a
-nameserver and a replica of broker-a. Addresses are given out like this:
+its Ansible inventory group, and a pair has two hosts. A host of `nodes` is in two groups:
+it has a nameserver and a replica of broker-a. Addresses are given out like this:
 
     10.86.0.0/24, in a network namespace of the lab's own, with no way out
       .1    the controller: this machine, as the hosts see it
