@@ -86,6 +86,7 @@ def extend_path() -> None:
         TOOLS / "uv/bin",
         TOOLS / "actionlint/bin",
         TOOLS / "seaweedfs/bin",
+        TOOLS / "minio/bin",
         "/usr/sbin",
         "/sbin",
     ]
@@ -125,12 +126,19 @@ def require_micromamba() -> None:
         raise Missing("not installed: micromamba; put conda-forge's bin/micromamba on PATH")
 
 
-def from_conda_forge(package: str, prefix: Path) -> Path:
-    """Install a package into a directory, unless it is there, and return its `bin`."""
+def from_conda_forge(package: str, prefix: Path, *more: str) -> Path:
+    """Install packages into a directory, unless it is there, and return its `bin`."""
     if not (prefix / "bin").exists():
         require_micromamba()
-        run("micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge", package)
+        run("micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge", package, *more)
     return prefix / "bin"
+
+
+def provide_s3_servers() -> None:
+    if shutil.which("weed") is None:
+        from_conda_forge(SEAWEEDFS, TOOLS / "seaweedfs")
+    if shutil.which("minio") is None:
+        from_conda_forge("minio-server", TOOLS / "minio", "minio-client")
 
 
 def provide_uv() -> None:
@@ -173,8 +181,8 @@ def provide(needs: Iterable[Need]) -> None:
     provide_uv()
     if Need.ACTIONLINT in needed and shutil.which("actionlint") is None:
         from_conda_forge("actionlint", TOOLS / "actionlint")
-    if Need.S3 in needed and shutil.which("weed") is None:
-        from_conda_forge(SEAWEEDFS, TOOLS / "seaweedfs")
+    if Need.S3 in needed:
+        provide_s3_servers()
     for need in needed:
         for toolchain in TOOLCHAINS.get(need, ()):
             provide_toolchain(toolchain)

@@ -59,6 +59,12 @@ class MemoryObjects:
         names = self._list_names(directory)
         yield from [self._describe(name) for name in names if name > (after or "")]
 
+    def find_version(self, name):
+        return None
+
+    def try_deleting_version(self, name, version):
+        raise AssertionError("this bucket keeps no versions")
+
     def list_directories(self, directory):
         below = [name.removeprefix(f"{directory}/") for name in self._list_names(directory)]
         return sorted({name.partition("/")[0] for name in below if "/" in name})

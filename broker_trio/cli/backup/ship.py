@@ -163,9 +163,15 @@ def check_settings(*, backups: Path | None, as_json: bool) -> None:
     """Test a bucket, and name the cause of a failure.
 
     It writes, reads, lists and deletes one object, and tries the encryption key on a backup if
-    there is one.
+    there is one. It fails if the bucket keeps versions, and the access key can delete them.
     """
     bucket = open_bucket(require_path(backups), SHORT_PATIENCE_S)
-    check_bucket(bucket)
-    text = f"{bucket}: an object was written, read, listed and deleted"
-    print_result({"ok": True, "bucket": str(bucket)}, text, as_json=as_json)
+    has_versions = check_bucket(bucket)
+    print_result(
+        {"ok": True, "bucket": str(bucket), "versioned": has_versions},
+        f"{bucket}: an object was written, read, listed and deleted",
+        "the access key cannot delete its versions"
+        if has_versions
+        else "the bucket keeps no versions, so the access key can destroy every backup",
+        as_json=as_json,
+    )

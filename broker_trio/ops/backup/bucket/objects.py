@@ -158,6 +158,12 @@ class EncryptedObjects:
     def delete(self, names: Sequence[str]) -> None:
         self._retries.call(partial(self._store.delete, names))
 
+    def find_version(self, name: str) -> str | None:
+        return self._retries.call(partial(self._store.find_version, name))
+
+    def try_deleting_version(self, name: str, version: str) -> bool:
+        return self._retries.call(partial(self._store.try_deleting_version, name, version))
+
 
 def _derive_key(key: str, purpose: bytes) -> bytes:
     derivation = HKDF(SHA256(), length=32, salt=None, info=b"broker-trio backup " + purpose)

@@ -11,20 +11,22 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Final, final
+from urllib.parse import quote
 
 import certifi
 from obstore.exceptions import BaseError
-from obstore.store import S3Store
+from obstore.store import HTTPStore, S3Store
 
 from broker_trio.ops.backup.bucket.causes import explain_error
 from broker_trio.ops.backup.bucket.seams import ListedObject
 from broker_trio.ops.backup.bucket.settings import BucketSettings
+from broker_trio.ops.backup.bucket.signing import sign_deletion
 from broker_trio.ops.backup.manifest import OBJECT_BYTES_MAX, BackupDamaged
 from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
-    from obstore.store import ClientConfig, S3Config, S3Credential
+    from obstore.store import ClientConfig, RetryConfig, S3Config, S3Credential
 
 STALL_S: Final = 60.0
 UPLOAD_STEP_BYTES: Final = 512 << 10
@@ -35,6 +37,8 @@ PAGE_OBJECTS: Final = 1_000
 PAGES_MAX: Final = 100
 DELETED_AT_ONCE: Final = 100
 CHECKSUM_DEMAND: Final = re.compile(r"Content-?MD5|x-amz-checksum", re.IGNORECASE)
+# A policy has denied the deletion of a version, or Object Lock has, in MinIO's words.
+VERSION_PROTECTED: Final = re.compile(r"<Code>AccessDenied<|WORM protected")
 
 
 @final
@@ -50,6 +54,7 @@ class S3Objects:
             self._make_clients(settings)
 
     def _make_clients(self, settings: BucketSettings) -> None:
+        self._styled = settings  # with the URL style that was found
         self._find_client = lru_cache(maxsize=4)(partial(_make_client, settings))
         self._client = self._find_client(STALL_S, checksums=False)
         self._lister = _make_client(settings, STALL_S, supply_keys=self._count_page)
@@ -155,6 +160,34 @@ class S3Objects:
                         with _allow_missing_object():
                             self._client.delete(name)
 
+    def find_version(self, name: str) -> str | None:
+        self._find_style()
+        with self._explain_errors(f"look for {name}"):
+            version = self._client.head(name)["version"]
+        return None if version == "null" else version  # "null" while versioning is suspended
+
+    def try_deleting_version(self, name: str, version: str) -> bool:
+        """The S3 client cannot name a version, so the library's HTTP client sends the request."""
+        settings = self._styled
+        bucket = "" if settings.is_virtual_hosted else f"/{settings.bucket}"
+        directory = f"{settings.server_url}{bucket}/{settings.prefix}"
+        query = f"versionId={quote(version, safe='')}"
+        options = _choose_client_options(settings, STALL_S)
+        options["default_headers"] = sign_deletion(
+            settings, f"{directory}/{quote(name)}?{query}", datetime.now(UTC)
+        )
+        with self._explain_errors("find out whether the access key can delete versions"):
+            client = HTTPStore(
+                f"{directory}?{query}", client_options=options, retry_config=_choose_retries()
+            )
+            try:
+                client.delete(name)
+            except (BaseError, OSError) as error:
+                if VERSION_PROTECTED.search(str(error)):
+                    return False
+                raise
+        return True
+
     @contextmanager
     def _explain_errors(self, action: str) -> Iterator[None]:
         """Turn the library's errors into `Failure`.
@@ -204,14 +237,7 @@ def _hide_aws_variables() -> Iterator[None]:
         os.environ.update(hidden)
 
 
-def _make_client(
-    settings: BucketSettings,
-    wait_s: float,
-    *,
-    checksums: bool = False,
-    supply_keys: "Callable[[], S3Credential] | None" = None,
-) -> S3Store:
-    """Build an S3 client with explicit keys, region and endpoint: it needs no metadata service."""
+def _choose_client_options(settings: BucketSettings, wait_s: float) -> "ClientConfig":
     options: ClientConfig = {
         "allow_http": settings.endpoint.startswith("http://"),
         "read_timeout": timedelta(seconds=wait_s),
@@ -226,6 +252,21 @@ def _make_client(
         # exclude every host from it.
         options["proxy_url"] = settings.endpoint
         options["proxy_excludes"] = "*,0.0.0.0/0,::/0"
+    return options
+
+
+def _choose_retries() -> "RetryConfig":
+    return {"max_retries": QUICK_RETRIES, "retry_timeout": timedelta(seconds=15)}
+
+
+def _make_client(
+    settings: BucketSettings,
+    wait_s: float,
+    *,
+    checksums: bool = False,
+    supply_keys: "Callable[[], S3Credential] | None" = None,
+) -> S3Store:
+    """Build an S3 client with explicit keys, region and endpoint: it needs no metadata service."""
     config: S3Config = {
         "endpoint": settings.server_url,
         "virtual_hosted_style_request": settings.is_virtual_hosted,
@@ -241,7 +282,7 @@ def _make_client(
             settings.bucket,
             prefix=settings.prefix,
             config=config,
-            client_options=options,
-            retry_config={"max_retries": QUICK_RETRIES, "retry_timeout": timedelta(seconds=15)},
+            client_options=_choose_client_options(settings, wait_s),
+            retry_config=_choose_retries(),
             credential_provider=supply_keys,
         )

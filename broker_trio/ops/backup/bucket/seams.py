@@ -41,6 +41,12 @@ class ObjectStore(Protocol):
     def delete(self, names: Sequence[str]) -> None:
         """Delete the objects. One that is already gone is no error."""
 
+    def find_version(self, name: str) -> str | None:
+        """The id of an object's current version; None if the bucket keeps no versions."""
+
+    def try_deleting_version(self, name: str, version: str) -> bool:
+        """Delete a version for good. False if the bucket forbids that."""
+
 
 class BlockingClock(Clock, Protocol):
     """The clock of code that runs outside an event loop."""

@@ -30,7 +30,8 @@ class Provider:
     knows_checksums: bool = True
     missing_deletion_fails: bool = False
     proxy_login: str = ""
-    refusals: dict = field(default_factory=dict)  # By method, or LIST.
+    refusals: dict = field(default_factory=dict)  # By method, LIST or DELETE_VERSION.
+    version: str = ""  # of every object, in a bucket that keeps versions
     busy_requests: int = 0
     lists_without_end: bool = False
     step_s: float = 0.0  # The link pauses this long after each `STEP_BYTES`.
@@ -57,6 +58,8 @@ class StandInHandler(BaseHTTPRequestHandler):
         self.send_response_only(status)
         for name, value in (HEADERS | {"Content-Length": len(content)}).items():
             self.send_header(name, value)
+        if self.provider.version:
+            self.send_header("x-amz-version-id", self.provider.version)
         with suppress(ConnectionError):  # The client may have given up.
             self.end_headers()
             for at in self.pace(0 if self.command == "HEAD" else len(content)):
@@ -101,8 +104,12 @@ class StandInHandler(BaseHTTPRequestHandler):
     def serve(self, key, body):
         provider = self.provider
         verb = "LIST" if self.command == "GET" and not key else self.command
+        if dict(parse_qsl(urlsplit(self.path).query)).get("versionId") == provider.version:
+            verb += "_VERSION"
         if verb in provider.refusals:
             raise Refusal(*provider.refusals[verb])
+        if verb == "DELETE_VERSION":
+            return b""
         if verb == "POST":
             raise Refusal(400, "NotImplemented", "this server has no bulk deletion")
         if verb == "LIST":

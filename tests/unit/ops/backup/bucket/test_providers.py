@@ -69,8 +69,10 @@ def test_recipe_of_the_page_works(server, write_settings, name):
     is_virtual = BucketSettings(prefix="p", **recipe, **SECRETS).is_virtual_hosted
     recipe |= {"endpoint": f"http://{DOMAIN}:{server.server_port}", "proxy": server.url}
     path = write_settings(**recipe, url_style="virtual" if is_virtual else "path")
-    server.provider = replace(PROVIDERS[name], objects={})
-    assert "written, read, listed and deleted" in check(path, code=0)
+    server.provider = replace(PROVIDERS[name], objects={}, version="a+b/c", refusals={})
+    assert "can delete versions for good" in check(path, code=1)
+    server.provider.refusals["DELETE_VERSION"] = DENIED
+    assert "listed and deleted the access key cannot delete its versions" in check(path, code=0)
     objects = locations.open_bucket(path).objects
     names = [f"b/{number}" for number in range(5)]
     for one in names:
@@ -98,6 +100,10 @@ def test_recipe_of_the_page_works(server, write_settings, name):
         (Provider(refusals={"DELETE": DENIED}), ["cannot delete", "allow the access key"]),
         (Provider(refusals={"DELETE": (200, "")}), ["does not show that an object was deleted"]),
         (Provider(busy_requests=1_000), ["SlowDown"]),
+        (
+            Provider(version="1", refusals={"DELETE_VERSION": (403, "SignatureDoesNotMatch")}),
+            ["cannot find out whether the access key can delete versions"],
+        ),
     ],
 )
 def test_check_names_the_cause(server, write_settings, provider, texts):
