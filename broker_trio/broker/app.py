@@ -49,6 +49,7 @@ from broker_trio.broker.metrics.timer_samples import timer_samples
 from broker_trio.broker.pair.stream.keys import PairKeys, checked
 from broker_trio.broker.pairing import Pairing, pair_settings
 from broker_trio.broker.registrar import Registrar
+from broker_trio.broker.tables.live_values import write_values
 from broker_trio.metrics import http
 from broker_trio.metrics.collector import Identity, MetricsCollector, Sample
 from broker_trio.metrics.exposition import Exposition
@@ -57,6 +58,7 @@ from broker_trio.model.access.account import Account
 from broker_trio.model.addresses import VIP_OFFSET, neighbour
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.hosts import encode_host
+from broker_trio.model.settings.live import LIVE_KEYS
 from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
@@ -151,6 +153,7 @@ class BrokerApp:
                 self._take_nameservers,
             ),
             peers=FollowedList(_list_peers, lambda: self._peers.addresses, self._take_peers),
+            list_pending_reload=self._list_pending_reload,
         )
         self._process_id = process_id
         self._resolve = resolve
@@ -224,6 +227,13 @@ class BrokerApp:
             registering.cancel()
             await self._stop(parts, file_scrub)
             nursery.cancel_scope.cancel()
+
+    def _list_pending_reload(self, in_file: BrokerConfig) -> tuple[str, ...]:
+        """Until its tables are loaded, a broker does not know which values will be in force."""
+        if self.parts is None:
+            return LIVE_KEYS
+        in_force = write_values(self.parts.live.config)
+        return tuple(key for key, text in write_values(in_file).items() if in_force[key] != text)
 
     def _list_nameservers(self) -> Addresses:
         return self._config.nameservers if self.parts is None else self.parts.nameservers.addresses

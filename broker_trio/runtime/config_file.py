@@ -77,6 +77,7 @@ class FileReport(msgspec.Struct, frozen=True, kw_only=True):
     nameservers: Addresses = ()
     peers: Addresses = ()
     pending_restart: tuple[str, ...] = ()
+    pending_reload: tuple[str, ...] = ()  # the live settings whose values differ from the file's
     waiting: str = ""  # why the file is unusable, or why one of its lists is not in force
 
 
@@ -99,8 +100,10 @@ class FileFollower(Generic[S]):
         *,
         nameservers: FollowedList[S],
         peers: FollowedList[S] | None = None,
+        list_pending_reload: Callable[[S], tuple[str, ...]] = lambda _in_file: (),
     ) -> None:
         self.file = file
+        self._list_pending_reload = list_pending_reload
         self._lists = {"nameservers": nameservers}
         if peers is not None:
             self._lists["peers"] = peers
@@ -122,6 +125,7 @@ class FileFollower(Generic[S]):
             nameservers=in_force["nameservers"],
             peers=in_force.get("peers", ()),
             pending_restart=reading.pending_restart,
+            pending_reload=self._list_pending_reload(reading.config) if reading.config else (),
             waiting=reading.problem or "; ".join(self._explain_waits(reading)),
         )
 
