@@ -18,9 +18,9 @@ import time
 from contextlib import suppress
 
 from ansible.errors import AnsibleError
-from ansible.plugins.action import ActionBase, raw
 
 from ..plugin_utils import run_lock
+from ..plugin_utils.shell_action import ShellAction
 
 HELD = 3  # SCRIPT's exit code if another run has the lock
 HANDOVER_S = 3  # a run that has just ended may still be freeing its lock
@@ -50,23 +50,13 @@ OPTIONS = {
 }
 
 
-class ActionModule(ActionBase):
-    def __init__(self, task, connection, play_context, loader, templar, shared_loader_obj=None):
-        super().__init__(task, connection, play_context, loader, templar, shared_loader_obj)
-        # The action `raw` runs a command on this task's connection, and needs no Python there.
-        self.raw_task = task.copy()
-        self.raw_task.environment = []
-        self.raw = raw.ActionModule(
-            self.raw_task, connection, play_context, loader, templar, shared_loader_obj
-        )
-
+class ActionModule(ShellAction):
     def run(self, tmp=None, task_vars=None):
         """Take the lock on this host, and fork the keeper.
 
         If another run still has the lock after `HANDOVER_S`, this run is made to exit before its
         next task. Only then is `is_held` true, which ends the loop over the nameservers.
         """
-        super().run(tmp, task_vars)
         self.options = self.validate_argument_spec(OPTIONS)[1]
         self.lock = run_lock.current
         if self.lock is None:
@@ -96,8 +86,7 @@ class ActionModule(ActionBase):
         lock = self.lock
         words = [self.options["path"], action, str(self.options["seconds"])]
         words += [lock.token, " ".join(lock.finished_tokens), printable(lock.holder)]
-        self.raw_task.args = {"_raw_params": shlex.join(["sh", "-c", SCRIPT, "sh", *words])}
-        done = self.raw.run()
+        done = self.run_shell(shlex.join(["sh", "-c", SCRIPT, "sh", *words]))
         if done["rc"] == HELD:
             return printable(done["stdout"].partition("held by ")[2].strip())
         if done["rc"] != 0:
@@ -132,9 +121,8 @@ class ActionModule(ActionBase):
         words = ["timeout", str(RECORD_S), self.options["program"], "record-run", "--timeout=1"]
         words += ["--operator=" + printable(lock.operator), "--run-id=" + lock.token[:8], "--"]
         words += ["playbook", printable("%s %s" % (lock.playbook, what))]
-        self.raw_task.args = {"_raw_params": shlex.join(words) + " </dev/null"}
         with suppress(AnsibleError):  # The keepers of the other nameservers record it too.
-            self.raw.run()
+            self.run_shell(shlex.join(words) + " </dev/null")
 
 
 def printable(text):

@@ -24,6 +24,12 @@ description: Loads plugins and data before workers are forked, and keeps their g
 # Loading one filter loads its whole file, so a few names cover the filters that our tasks use.
 FILTERS = ("broker_trio.cluster.security_mode", "default", "bool", "difference", "length", "map")
 LOOKUPS = ("file", "fileglob", "template", "vars")
+ACTIONS = (
+    "ansible.legacy.normal",
+    "broker_trio.cluster.rmq_files",
+    "broker_trio.cluster.rmq_page",
+    "broker_trio.cluster.rmq_progress",
+)
 SHARED_VARIABLES = "vars/cluster.yml"
 COLLECT_AFTER_OBJECTS = 100_000  # Most workers exit before their first garbage collection.
 
@@ -42,9 +48,9 @@ class CallbackModule(CallbackBase):
 
     def v2_playbook_on_play_start(self, play):
         # Ansible parses a file of vars_files for each task and host, unless its loader has it.
-        if SHARED_VARIABLES in play.get_vars_files():
+        for name in (one for one in play.get_vars_files() if one.endswith(SHARED_VARIABLES)):
             loader = play.get_loader()
-            path = loader.path_dwim_relative_stack(play.get_search_path(), "vars", SHARED_VARIABLES)
+            path = loader.path_dwim_relative_stack(play.get_search_path(), "vars", name)
             loader.load_from_file(path, cache="all", unsafe=True, trusted_as_template=True)
 
 
@@ -55,8 +61,8 @@ def load_plugins() -> None:
     test_loader.get("defined")
     for name in LOOKUPS:
         lookup_loader.get(f"ansible.builtin.{name}", class_only=True)
-    action_loader.get("ansible.legacy.normal", class_only=True)
-    action_loader.get("broker_trio.cluster.rmq_progress", class_only=True)
+    for name in ACTIONS:
+        action_loader.get(name, class_only=True)
 
 
 def load_data() -> None:

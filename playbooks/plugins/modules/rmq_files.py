@@ -103,6 +103,8 @@ import stat
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.rmq_file_options import OPTIONS, describe_access
+
 SHOWN_CHARS = 800
 
 
@@ -161,7 +163,7 @@ class Changes:
     def directory(self, wanted):
         path = wanted["path"]
         before = access_of(wanted["path"])
-        after = access(wanted)
+        after = describe_access(wanted)
         if before == after:
             return
         self.note(path + "/", before, after)
@@ -186,11 +188,11 @@ class Changes:
         path = wanted["path"]
         content = wanted["content"]
         before = read(path)
-        right = access_of(path) == access(wanted)
+        right = access_of(path) == describe_access(wanted)
         if before == content and right:
             return
         if before == content:
-            self.note(path, access_of(path), access(wanted))
+            self.note(path, access_of(path), describe_access(wanted))
         else:
             self.note(path, before or "", content)
         self.ids(wanted)  # Fails before anything is written if the owner or group is missing.
@@ -270,56 +272,9 @@ def access_of(path):
     return "%s:%s %04o\n" % (*names, stat.S_IMODE(found.st_mode))
 
 
-def access(wanted):
-    """Owner, group and mode that are wanted, in the same form."""
-    return "%s:%s %04o\n" % (wanted["owner"], wanted["group"], int(wanted["mode"], 8))
-
-
-def options():
-    access = {
-        "owner": {"type": "str", "default": "root"},
-        "group": {"type": "str", "default": "root"},
-        "path": {"type": "path", "required": True},
-    }
-    listed = {"type": "list", "elements": "dict", "default": []}
-    return {
-        "user": {
-            "type": "dict",
-            "options": {
-                "name": {"type": "str", "required": True},
-                "home": {"type": "path", "required": True},
-            },
-        },
-        "folders": {
-            **listed,
-            "options": {**access, "mode": {"type": "str", "default": "0755"}},
-        },
-        "files": {
-            **listed,
-            "options": {
-                **access,
-                "mode": {"type": "str", "default": "0644"},
-                "content": {"type": "str", "required": True},
-                "validate": {"type": "str", "default": ""},
-            },
-        },
-        "apply": {
-            **listed,
-            "options": {
-                "name": {"type": "str", "required": True},
-                "files": {"type": "list", "elements": "path", "required": True},
-                "run": {"type": "list", "elements": "str", "required": True},
-                "hashes": {"type": "dict", "default": {}},
-                "holds": {"type": "str", "default": ""},
-                "notes": {"type": "path", "default": "/etc/broker-trio/.applied"},
-            },
-        },
-    }
-
-
 def main():
     os.umask(0o022)  # sudo keeps the umask of the ssh user
-    module = AnsibleModule(argument_spec=options(), supports_check_mode=True)
+    module = AnsibleModule(argument_spec=OPTIONS, supports_check_mode=True)
     params = module.params
     changes = Changes(module)
     if params["user"]:

@@ -11,13 +11,9 @@
 
 # A SIGHUP that comes earlier stops the process.
 - name: Wait until the service responds
-  ansible.builtin.uri:
+  broker_trio.cluster.rmq_page:
     url: "http://{{ my_address | broker_trio.cluster.join_address(alertmanager_port) }}/-/ready"
-    use_proxy: false
-  register: alertmanager_response
-  until: alertmanager_response.status == 200
-  retries: 60
-  delay: 1
+    python: "{{ host_now.facts.interpreter }}"
   when: not ansible_check_mode
 
 - name: Reload the routes

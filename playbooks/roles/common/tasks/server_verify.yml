@@ -1,12 +1,7 @@
 ---
 # Also without a change: a repeated run must not go on to the next host while this one is broken.
 - name: Wait until the server is ready
-  ansible.builtin.uri:
+  broker_trio.cluster.rmq_page:
     url: "{{ server.url }}/{{ server.probe }}"
-    use_proxy: false
-    validate_certs: false # the play has checked the certificate, which may be for another name than this address
-  register: common_server_probed
-  until: common_server_probed.status == 200
-  retries: 60
-  delay: 1
+    python: "{{ host_now.facts.interpreter }}"
   when: not ansible_check_mode

@@ -4,10 +4,6 @@
   when: ansible_check_mode or (nameserver_service is defined and nameserver_service is not changed)
 
 - name: Verify that the started server responds
-  ansible.builtin.uri:
+  broker_trio.cluster.rmq_page:
     url: "http://{{ my_nameserver.http }}/livez"
-    use_proxy: false
-  register: nameserver_lives
-  until: nameserver_lives.status == 200
-  retries: 20
-  delay: 1
+    python: "{{ host_now.facts.interpreter }}"

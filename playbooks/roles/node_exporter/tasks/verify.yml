@@ -1,10 +1,6 @@
 ---
 - name: Fetch the node exporter's metrics
-  ansible.builtin.uri:
+  broker_trio.cluster.rmq_page:
     url: "http://{{ my_address | broker_trio.cluster.join_address(node_exporter_port) }}/metrics"
-    use_proxy: false
-  register: node_exporter_page
-  until: node_exporter_page.status == 200
-  retries: 30
-  delay: 1
+    python: "{{ host_now.facts.interpreter }}"
   when: not ansible_check_mode

@@ -11,13 +11,10 @@
 
 # A SIGHUP that comes earlier stops the process.
 - name: Wait until the service responds
-  ansible.builtin.uri:
+  broker_trio.cluster.rmq_page:
     url: "http://{{ my_address | broker_trio.cluster.join_address(prometheus_port) }}/-/ready"
-    use_proxy: false
-  register: prometheus_response
-  until: prometheus_response.status == 200
-  retries: 300 # Prometheus replays its log before it responds
-  delay: 1
+    python: "{{ host_now.facts.interpreter }}"
+    seconds: 300 # Prometheus replays its log before it responds
   when: not ansible_check_mode
 
 - name: Reload the rules # Prometheus notices changed targets by itself

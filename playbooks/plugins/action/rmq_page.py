@@ -1,0 +1,51 @@
+"""Waits on a host until an HTTP page responds. modules/rmq_page.py has its options."""
+
+import shlex
+
+from ..plugin_utils.shell_action import ShellAction
+
+OPTIONS = {
+    "url": {"type": "str", "required": True},
+    "python": {"type": "str", "required": True},
+    "contains": {"type": "str", "default": ""},
+    "seconds": {"type": "int", "default": 60},
+}
+# It verifies no certificate: the play has checked that, and it may be for another name.
+SCRIPT = """
+import http.client, ssl, sys, time, urllib.parse
+url, wanted, deadline = urllib.parse.urlsplit(sys.argv[1]), sys.argv[2], time.monotonic() + int(sys.argv[3])
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+context.check_hostname = False
+context.verify_mode = ssl.CERT_NONE
+while True:
+    if url.scheme == "https":
+        connection = http.client.HTTPSConnection(url.netloc, timeout=30, context=context)
+    else:
+        connection = http.client.HTTPConnection(url.netloc, timeout=30)
+    try:
+        connection.request("GET", url.path)
+        response = connection.getresponse()
+        text = response.read().decode(errors="replace")
+        if response.status == 200 and wanted in text:
+            break
+        problem = "it lacks " + wanted if response.status == 200 else "status %d: %s" % (response.status, text[:300])
+    except (OSError, http.client.HTTPException) as error:
+        problem = str(error)
+    connection.close()
+    if time.monotonic() > deadline:
+        sys.exit(problem)
+    time.sleep(0.2)
+"""
+
+
+class ActionModule(ShellAction):
+    def run(self, tmp=None, task_vars=None):
+        options = self.validate_argument_spec(OPTIONS)[1]
+        words = [options["python"], "-I", "-S", "-c", SCRIPT, options["url"], options["contains"]]
+        done = self.run_shell(shlex.join([*words, str(options["seconds"])]))
+        if done["rc"] == 0:
+            return {"changed": False}
+        # With a terminal, ssh puts the errors of its command into stdout.
+        problem = done["stdout"].strip() or done["stderr"].strip()
+        text = "%s is not ready after %d s: %s" % (options["url"], options["seconds"], problem)
+        return {"changed": False, "failed": True, "rc": done["rc"], "msg": text}
