@@ -57,9 +57,17 @@
       register: patch_found
       when: patch_how != 'none'
 
-    - name: Sort the brokers
-      ansible.builtin.import_tasks: tasks/sort_brokers.yml
-      vars: {restart_all: "{{ 'brokers' in group_names }}"}
+    - name: Get the current role of each broker
+      broker_trio.cluster.rmq_state:
+        nameservers: "{{ nameserver_addresses }}"
+        address: "{{ broker_each.address }}"
+        broker_name: "{{ broker_each.name }}"
+        pair: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) | length > 0 }}"
+        program: "{{ broker_program }}"
+        expect: anything
+      loop: "{{ my_broker_instances }}"
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
+      register: brokers_today
 
     - name: Show the plan
       ansible.builtin.debug:

@@ -64,6 +64,7 @@
         samples: "{{ hostvars[inventory_hostname] | broker_trio.cluster.prometheus_data_directory }}"
         protected: "{{ hostvars[inventory_hostname] | broker_trio.cluster.protected_files(groups) }}"
         controller_time: "{{ now().timestamp() }}"
+        for_plan: true
       register: host_read
       failed_when: false
       ignore_errors: true # failed_when does not cover a sudo that asks for a password

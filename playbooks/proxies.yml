@@ -4,7 +4,7 @@
 - name: Proxies
   hosts: "{{ groups | broker_trio.cluster.play_pattern(groups | broker_trio.cluster.proxy_hosts) }}"
   gather_facts: false
-  serial: 1
+  serial: "{{ 1 if 'restart_proxy' in groups or deployment_is_planned is not defined else '100%' }}" # only one at a time may restart
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]

@@ -161,6 +161,16 @@
       broker_trio.cluster.rmq_gone:
         paths: "{{ recover_mine | map(attribute='data') | product(['/restored.json']) | map('join') | list }}"
 
+- name: Read the recovered servers
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  tags: [always]
+  tasks:
+    - name: Read the servers
+      ansible.builtin.import_tasks: tasks/read_again.yml
+
 - name: The rest of the inventory
   ansible.builtin.import_playbook: site.yml
   vars: {preflight_once: true, hosts_once: true}

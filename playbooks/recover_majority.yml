@@ -153,15 +153,13 @@
     - name: Restart brokers that still ask the lost nameservers
       broker_trio.cluster.rmq_service:
         unit: "{{ broker_each.unit }}"
-        stamp: "/run/broker-trio/{{ broker_each.instance }}/started"
         http: "{{ broker_each.http }}"
-        release: "{{ wanted_release }}"
         program: "{{ broker_program }}"
         state: restarted
       loop: "{{ my_broker_instances }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       throttle: 1
-      when: broker_each.instance in broker_stale and broker_each.address not in survivors_plan.current
+      when: host_now.facts.units[broker_each.unit] | default('') == 'active' and broker_each.address not in survivors_plan.current
 
     - name: Wait until every slave is in sync
       broker_trio.cluster.rmq_state:
@@ -172,6 +170,16 @@
         patience: 600
         advice: run this playbook again to go on waiting
       run_once: true
+
+- name: Read the recovered servers
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers']) }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  tags: [always]
+  tasks:
+    - name: Read the servers
+      ansible.builtin.import_tasks: tasks/read_again.yml
 
 - name: Apply the rest of the inventory
   ansible.builtin.import_playbook: site.yml

@@ -86,7 +86,6 @@
     - name: Start stopped replicas
       broker_trio.cluster.rmq_service:
         unit: "{{ broker_each.unit }}"
-        stamp: "/run/broker-trio/{{ broker_each.instance }}/started"
         http: "{{ broker_each.http }}"
         release: "{{ rejoin_host.facts.release }}"
         program: "{{ broker_program }}"

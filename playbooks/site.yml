@@ -1,42 +1,44 @@
 ---
-# Deploys the inventory. Safe at any time and repeatedly; --check shows what would change.
+# Takes the cluster from any state to the inventory's. Safe at any time and repeatedly; --check shows the plan and the changes.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
   vars:
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
-    preflight_more: >-
-      {{ hostvars | broker_trio.cluster.nameserver_list_problems(groups)
-         + hostvars | broker_trio.cluster.placement_problems(groups) }}
+    preflight_more: "{{ hostvars | broker_trio.cluster.placement_problems(groups) }}"
+
+- name: Plan
+  ansible.builtin.import_playbook: plays/plan.yml
+  vars: {plan_kinds: [nameserver, broker, proxy, console, canary]}
+
+- name: Stop what leaves
+  ansible.builtin.import_playbook: plays/stop.yml
 
 - name: Hosts
-  ansible.builtin.import_playbook: hosts.yml
+  ansible.builtin.import_playbook: plays/hosts.yml
 
 - name: Nameservers
-  ansible.builtin.import_playbook: nameservers.yml
+  ansible.builtin.import_playbook: plays/nameservers.yml
 
 - name: Brokers
-  ansible.builtin.import_playbook: brokers.yml
+  ansible.builtin.import_playbook: plays/brokers.yml
 
-# Until the brokers know a nameserver's new address, they need all the others.
-- name: Restart nameservers that waited for the brokers
-  hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers_restart_late']) }}"
-  order: inventory
-  gather_facts: false
-  serial: 1
-  any_errors_fatal: true
-  max_fail_percentage: 0
-  become: true
-  vars_files: [vars/cluster.yml]
-  tags: [nameserver_service]
-  tasks:
-    - name: Restart this nameserver
-      ansible.builtin.include_tasks: {file: tasks/restart_nameserver.yml, apply: {tags: [nameserver_service]}}
+# After the brokers, because only a pair with a master takes a new list.
+- name: Steps of the list of nameservers
+  ansible.builtin.import_playbook: plays/nameserver_steps.yml
+
+- name: Restart nameservers that have waited for the steps
+  ansible.builtin.import_playbook: plays/restart.yml
+  vars: {restart_kind: nameserver, restart_group: restart_nameserver_after_steps}
+
+- name: Restart brokers
+  ansible.builtin.import_playbook: plays/restart_brokers.yml
 
 - name: Topics and groups
   ansible.builtin.import_playbook: topics.yml
 
 - name: Proxies
   ansible.builtin.import_playbook: proxies.yml
+  vars: {deployment_is_planned: true}
 
 - name: Monitoring
   ansible.builtin.import_playbook: monitoring.yml
@@ -54,6 +56,23 @@
   any_errors_fatal: true
   vars_files: [vars/cluster.yml]
   tasks:
+    - name: Let the nameservers forget the proxies of lost hosts
+      ansible.builtin.command:
+        argv: "{{ [broker_program, 'cluster', 'forget-proxy', '-n', nameserver_addresses | join(';'), '--json'] + deployment_plan.lost_proxies }}"
+      become: true
+      delegate_to: "{{ ansible_play_hosts | select('in', groups['nameservers']) | first | default(inventory_hostname) }}"
+      register: proxies_forgotten
+      changed_when: (proxies_forgotten.stdout | from_json).forgotten | length > 0
+      when: deployment_plan.lost_proxies | length > 0 and nameservers_are_up
+      run_once: true
+
+    - name: Record the hosts, so that a later run finds those that have left
+      broker_trio.cluster.rmq_files:
+        files:
+          - {path: /etc/broker-trio/hosts.json, content: "{{ hostvars | broker_trio.cluster.hosts_record(groups) }}"}
+      become: true
+      when: "'nameservers' in group_names and 'hosts_down' not in groups and ansible_limit is not defined"
+
     - name: Leave the rest to one host
       ansible.builtin.meta: end_host
       when: inventory_hostname != ansible_play_batch[0]

@@ -1,17 +1,15 @@
 ---
 # Stops a host's servers if the cluster can spare them, updates and reboots it, and waits until they serve again.
-- name: Check that this nameserver can be stopped safely
-  broker_trio.cluster.rmq_state:
-    kind: nameserver
-    nameservers: "{{ nameserver_addresses }}"
-    address: "{{ my_nameserver.address }}"
-    program: "{{ broker_program }}"
-    expect: removable
-    timeout: 30
+- name: Make sure that the cluster can spare the nameserver
+  ansible.builtin.include_tasks: spare_server.yml
+  vars:
+    spared: {kind: nameserver, address: "{{ my_nameserver.address }}", name: "", peers: []}
   when: "'nameservers' in group_names"
 
-- name: Make each broker a slave that can be stopped safely
-  ansible.builtin.include_tasks: spare_broker.yml
+- name: Make sure that the cluster can spare each broker
+  ansible.builtin.include_tasks: spare_server.yml
+  vars:
+    spared: "{{ broker_each | combine({'kind': 'broker', 'peers': hostvars | broker_trio.cluster.peer_addresses(groups, inventory_hostname, broker_each)}) }}"
   loop: "{{ my_broker_instances }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
 

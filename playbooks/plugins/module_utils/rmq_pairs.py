@@ -38,6 +38,13 @@ def master_of(status: Status) -> str:
     return str(status.get("owner", ""))
 
 
+def slave_of(status: Status, pair: str) -> str:
+    """NAME/ID of the replica that the master works with; empty if either does not respond."""
+    replicas = named(status, pair)
+    address = replicas.get(master_of(status), {}).get("peer")
+    return next((name for name, one in replicas.items() if one["address"] == address), "")
+
+
 def role_of(status: Status, pair: str, name: str) -> str:
     """Return master, slave or learner. Only a pair with a third replica has a learner."""
     replicas = named(status, pair)
@@ -52,24 +59,12 @@ def role_of(status: Status, pair: str, name: str) -> str:
 def learner_problem(status: Status, pair: str, addresses: list[str]) -> str:
     """Say why no learner could step in, if the master knows the replicas by these addresses.
 
-    Otherwise a replica was added, moved or removed, which the master learns only by its restart.
+    Otherwise a replica was added, moved or removed, and the master has not taken that yet.
     """
     known = named(status, pair).get(master_of(status), {}).get("replica_set")
     if known is None or not set(known["ids"]) <= set(addresses):
         return ""
     return str(known.get("learner_problem", ""))
-
-
-def find_unlisted(status: Status, pair: str, addresses: list[str]) -> list[str]:
-    """Return the third replicas that can be in sync, but whose addresses are not among these."""
-    return [
-        name
-        for name, one in named(status, pair).items()
-        if one["replica_id"] > max(2, len(addresses))
-        and one["address"] not in addresses
-        and "replica_set" in one
-        and (one.get("takeover") or role_of(status, pair, name) != "learner")
-    ]
 
 
 def has_pair_timed_out(status: Status) -> bool:

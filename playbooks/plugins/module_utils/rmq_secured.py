@@ -148,6 +148,13 @@ def get_canary_page(address: str, page: str, timeout: float, secret: str) -> tup
     )
 
 
+def get_open_page(
+    address: str, page: str, timeout: float, config: dict[str, Any]
+) -> tuple[int, str]:
+    """Status and text of a page that needs no login, of the server with these settings."""
+    return _get_in_tls_mode(address, page, timeout, config, "")
+
+
 def _get_in_tls_mode(
     address: str, page: str, timeout: float, config: dict[str, Any], login: str
 ) -> tuple[int, str]:

@@ -50,6 +50,7 @@ options:
         C(foreign).
     type: dict
     default: {}
+  for_plan: {description: Whether to ask the running servers for what the plan of a deployment needs., type: bool, default: false}
   controller_time:
     description: The controller's time in seconds since 1970, with which preflight compares this host's clock.
     type: float
@@ -73,8 +74,9 @@ facts:
     - Of I(protected), C(packages) are installed, C(replaceable) have no foreign file, and C(links) has the target of each link.
     - C(stores) have a commit log; C(stores_begun) also has those that never got a message.
     - C(no_proxy) is that of systemd's default environment.
-    - C(nameserver_listen) is the address in the nameserver's file.
-    - C(configured) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
+    - C(configured) has the nameservers in each broker's file.
+    - With I(for_plan), C(servers) describes each server, C(late) are the instances with a pending restart, and C(former_hosts) the
+      hosts of the last finished deployment.
     - C(modes) has the flush mode, the choice for a full disk and the kind of failover in each broker's file, by section.
     - C(stateless) has C(console), C(proxy) and C(canary), if their units are installed.
     - C(security) has the modes of each server, the certificates, and digests of the secrets.
@@ -87,7 +89,6 @@ facts:
 
 import contextlib
 import glob
-import hashlib
 import os
 import re
 import shutil
@@ -105,6 +106,7 @@ from ..module_utils.rmq_owned import foreign, occupied
 from ..module_utils.rmq_packages import installed_versions
 from ..module_utils.rmq_restored import PARTS
 from ..module_utils.rmq_secured import security_facts, text_of
+from ..module_utils.rmq_servers import describe_servers, read_former_hosts
 from ..module_utils.rmq_system import system_facts
 
 # As the playbooks write them. Those of 0.13.0 write a list on one line.
@@ -117,7 +119,6 @@ PASSED = "\nbrokertrio_drill_last_success_timestamp_seconds{"
 EMPTIED = ".empty"
 DRAINING = ".draining"
 TAR = ".tar"
-STARTED = "/run/broker-trio/%s/started"  # A unit writes the hashes of its files here at its start.
 OURS = re.compile(r"broker-trio-(nameserver|broker@[^.]+)\.service")
 # Not among `units`: nothing waits for them.
 STATELESS = {"broker-trio-%s.service" % kind: kind for kind in ("console", "proxy", "canary")}
@@ -235,15 +236,12 @@ def taken(ports):
     }
 
 
-def units(module):
-    """The state of each of our units."""
+def read_unit_states(module):
+    """The state of each of our units. Those that others only mention are not loaded."""
     words = ["systemctl", "list-units", "--all", "--plain", "--no-legend", "broker-trio-*"]
     code, out, err = module.run_command(words)
     rows = [line.split() for line in out.splitlines()]
-    loaded = [
-        row for row in rows if len(row) > 3 and row[1] == "loaded"
-    ]  # others are only mentioned by units
-    return {row[0]: row[2] for row in loaded if OURS.fullmatch(row[0])}
+    return {row[0]: row[2] for row in rows if len(row) > 3 and row[1] == "loaded"}
 
 
 def read_nameservers(pattern="/etc/broker-trio/*.toml"):
@@ -260,12 +258,6 @@ def read_nameservers(pattern="/etc/broker-trio/*.toml"):
 def read_modes(path: str) -> dict[str, dict[str, str]]:
     """The modes in a broker's settings file, by section. Other settings may be secrets."""
     return {name: dict(MODE_LINE.findall(text)) for name, text in SECTION.findall(text_of(path))}
-
-
-def read_nameserver_listen(path="/etc/broker-trio/nameserver.toml"):
-    """The host:port in the settings of this host's nameserver, or ""."""
-    found = re.search(r'^listen = "(.*)"$', text_of(path), re.MULTILINE)
-    return found.group(1) if found else ""
 
 
 def floating(pattern="/etc/systemd/system/broker-trio-address@*.service"):
@@ -293,27 +285,19 @@ def notes(ending, directory="/etc/broker-trio"):
     return found
 
 
-def late(instances, stamp=STARTED):
-    """List the instances whose files have changed since they started, by their start's hashes."""
-    found = []
-    for instance in instances:
-        try:
-            with open(stamp % instance) as lines:
-                noted = [line.split(None, 1) for line in lines if not line.startswith("release ")]
-        except OSError:  # it does not run
-            continue
-        if any(digest != digest_of(path.strip()) for digest, path in noted):
-            found.append(instance)
-    return found
+def read_for_plan(states):
+    servers = describe_servers(states)
+    return {
+        "servers": servers,
+        "late": [each["instance"] for each in servers if has_pending_restart(each)],
+        "former_hosts": read_former_hosts(),
+    }
 
 
-def digest_of(path):
-    """sha256 of a file, "" where there is none."""
-    try:
-        with open(path, "rb") as content:
-            return hashlib.sha256(content.read()).hexdigest()
-    except OSError:
-        return ""
+def has_pending_restart(server):
+    if "in_force" in server:
+        return bool(server["in_force"]["pending_restart"])
+    return server["is_running"] and server["has_newer_file"]
 
 
 def systemd_version(module):
@@ -411,6 +395,7 @@ def main():
             "user": {"type": "str", "default": "broker-trio"},
             "samples": {"type": "str", "default": "/"},
             "protected": {"type": "dict", "default": {}},
+            "for_plan": {"type": "bool", "default": False},
             "controller_time": {"type": "float", "default": 0},
         },
         supports_check_mode=True,
@@ -418,6 +403,7 @@ def main():
     params = module.params
     now = time.time()
     files = read_nameservers()
+    states = read_unit_states(module)
     own = peers([params["address"]])[params["address"]]["addresses"] if params["address"] else []
     (samples_volume,) = volumes([params["samples"]]).values()
     protected = params["protected"]
@@ -436,7 +422,7 @@ def main():
             "releases": installed(params["root"]),
             "bundles": bundles(params["root"]),
             "serves": serves(params["root"]),
-            "units": units(module),
+            "units": {unit: state for unit, state in states.items() if OURS.fullmatch(unit)},
             "floating": floating(),
             "stateless": [
                 STATELESS[u] for u in STATELESS if os.path.exists("/etc/systemd/system/" + u)
@@ -445,8 +431,7 @@ def main():
             "security": security_facts(),
             "configured": files,
             "modes": {name: read_modes("/etc/broker-trio/%s.toml" % name) for name in files},
-            "nameserver_listen": read_nameserver_listen(),
-            "late": late(files),
+            **(read_for_plan(states) if params["for_plan"] else {}),
             "emptied": sorted(notes(EMPTIED)),
             "draining": {name: int(text) for name, text in notes(DRAINING).items()},
             "taken": taken(params["ports"]),

@@ -1,9 +1,7 @@
 #!/usr/bin/python
-"""Starts, restarts or stops a unit, and reports whether its files have changed since its start.
+"""Starts, restarts or stops a unit.
 
-The roles start brokers and nameservers with it, and rolling restarts use `stale` to decide which of
-them need a restart. The unit's ExecStartPre writes the *start stamp*, a file with the release (the
-installed version) and the hashes of the files with which it starts.
+The roles start brokers and nameservers with it, and the rolling restart restarts them.
 
 A start can take long, because a broker first recovers its store. So `systemctl` runs in a detached
 process, and the module exits from time to time to show the progress. It is then run again, or
@@ -12,31 +10,16 @@ process, and the module exits from time to time to show the progress. It is then
 
 DOCUMENTATION = r"""
 module: rmq_service
-short_description: Start or restart a unit, and find out whether it runs with outdated files
+short_description: Start, restart or stop a server's unit
 description:
-  - Each unit records its release and the hashes of its files when it starts. If they differ from those on disk, it is C(stale).
-  - So if a run is interrupted between a change and the restart, the next run still sees that a restart is due.
+  - Shows the progress of a long start, and names the causes of a failed one.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reports what would be started.}
   diff_mode: {support: none, description: The state of a unit is one word.}
 options:
   unit: {description: Name of the systemd unit., type: str, required: true}
-  stamp:
-    description: The file in which the unit records its release and the hashes of its files when it starts.
-    type: path
-    required: true
-  files: {description: Files whose change needs a restart of the unit., type: list, elements: path, default: []}
-  hashes:
-    description: The sha256 by path of files that an earlier task would have written, but did not in check mode.
-    type: dict
-    default: {}
-  applied:
-    description: Those of I(files) that the running server has reloaded, so that they need no restart.
-    type: list
-    elements: path
-    default: []
-  release: {description: Release that should run., type: str, required: true}
+  release: {description: The release that a restart with I(root) activates., type: str, default: ''}
   program: {description: The broker-trio command that explains a failed start., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   http: {description: The server's HTTP address; it reports the progress of a long start., type: str, default: ''}
   root:
@@ -45,7 +28,7 @@ options:
     default: ''
   state:
     description:
-      - C(started) enables and starts the unit. It never restarts a running one, even if that is stale.
+      - C(started) enables and starts the unit. It never restarts a running one.
       - C(restarted) restarts the unit, and waits until it is ready.
       - C(stopped) stops the unit, and does not disable it.
     type: str
@@ -59,27 +42,15 @@ EXAMPLES = r"""
 - name: Start the nameserver
   broker_trio.cluster.rmq_service:
     unit: broker-trio-nameserver.service
-    stamp: /run/broker-trio/nameserver/started
-    files: [/etc/broker-trio/nameserver.toml]
-    release: 0.14.0-1a2b3c4d
 """
 
 RETURN = r"""
-stale:
-  description: Whether it runs with another release or other files than are on disk.
-  returned: always
-  type: bool
-why:
-  description: What differs.
-  returned: always
-  type: list
 active:
   description: Whether it ran before.
   returned: always
   type: bool
 """
 
-import hashlib
 import os
 from contextlib import suppress
 from functools import partial
@@ -93,34 +64,6 @@ from ..module_utils.rmq_waiting import RESUME, Wait, read_readiness
 
 LINES = "20"
 QUIET_S = 120  # An ordinary restart, with its draining, takes less.
-
-
-def wanted(files, release):
-    """The release and the files' hashes that the unit would note if it started now."""
-    found = {"release": release}
-    for path in files:
-        try:
-            with open(path, "rb") as content:
-                found[path] = hashlib.sha256(content.read()).hexdigest()
-        except OSError:
-            found[path] = "missing"
-    return found
-
-
-def noted(stamp):
-    """What the unit noted when it started: lines of `release NAME` and `HASH  FILE`."""
-    found = {}
-    try:
-        with open(stamp) as lines:
-            for line in lines:
-                first, _, rest = line.strip().partition(" ")
-                if first == "release":
-                    found["release"] = os.path.basename(rest)
-                else:
-                    found[rest.strip()] = first
-    except OSError:
-        pass
-    return found
 
 
 def systemctl(module, *words):
@@ -192,11 +135,7 @@ def main():
     module = AnsibleModule(
         argument_spec={
             "unit": {"type": "str", "required": True},
-            "stamp": {"type": "path", "required": True},
-            "files": {"type": "list", "elements": "path", "default": []},
-            "hashes": {"type": "dict", "default": {}},
-            "applied": {"type": "list", "elements": "path", "default": []},
-            "release": {"type": "str", "required": True},
+            "release": {"type": "str", "default": ""},
             "program": {"type": "str", "default": PROGRAM},
             "http": {"type": "str", "default": ""},
             "root": {"type": "str", "default": ""},
@@ -218,13 +157,7 @@ def main():
         module.exit_json(**wait.state["result"])
     active = systemctl(module, "is-active", "--quiet", unit)[0] == 0
     enabled = systemctl(module, "is-enabled", "--quiet", unit)[0] == 0
-    want = wanted(params["files"], params["release"])
-    have = noted(params["stamp"])
-    want.update(params["hashes"])
-    watched = want.keys() - set(params["applied"])
-    # The release and the files that have changed since the start. A stopped unit is never stale.
-    why = sorted(name for name in watched if want[name] != have.get(name)) if active else []
-    result = {"active": active, "stale": bool(why), "why": why, "changed": False}
+    result = {"active": active, "changed": False}
     wait.state["result"] = result
     if params["state"] == "stopped":
         # A unit that keeps failing is not active, but would start again.

@@ -29,7 +29,7 @@ attributes:
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  kind: {description: Whether the server is a nameserver or a broker., type: str, choices: [nameserver, broker], default: broker}
+  kind: {description: The kind of server. A proxy is checked only by I(http)., type: str, choices: [nameserver, broker, proxy], default: broker}
   address: {description: The server's address as host:port., type: str, default: ''}
   http: {description: The server's HTTP address as host:port; empty skips the check of C(/readyz)., type: str, default: ''}
   broker_name: {description: Name of the broker., type: str, default: ''}
@@ -38,7 +38,6 @@ options:
     description:
       - Addresses of the broker's other replicas as host:port, for planned work.
       - With two of them, the module also waits for a learner that can step in, except before the learner itself is stopped.
-      - C(removable) is not reached while a third replica runs that is not among them.
     type: list
     elements: str
     default: []
@@ -53,7 +52,7 @@ options:
     choices: [serving, removable, anything]
     default: serving
   members:
-    description: Several servers checked together; each is a dict of I(kind), I(address), I(http), I(broker_name), I(pair).
+    description: Several servers checked together; each is a dict of I(kind), I(address), I(http), I(broker_name), I(pair), I(peers).
     type: list
     elements: dict
     default: []
@@ -63,6 +62,7 @@ options:
         majority.
     type: bool
     default: true
+  with_records: {description: Whether every nameserver must have the epoch records of the pairs., type: bool, default: false}
   timeout: {description: Seconds to wait in all; it replaces I(patience)., type: int}
   advice: {description: What to add to the error after the timeout., type: str, default: ''}
   patience: {description: Seconds without any progress after which the module fails., type: int, default: 90}
@@ -92,6 +92,10 @@ role:
   description: master, slave or learner as of now; empty if it is unknown.
   returned: always
   type: str
+slave:
+  description: NAME/ID of the pair's slave; empty if it is unknown.
+  returned: if the host has the command
+  type: str
 roles:
   description: The role of each of I(members), by address.
   returned: always
@@ -111,13 +115,13 @@ from ansible.module_utils.common.text.formatters import bytes_to_human
 from ..module_utils import rmq_unmet as unmet
 from ..module_utils.rmq_cli import OPTIONS, Cli
 from ..module_utils.rmq_pairs import (
-    find_unlisted,
     has_nameserver_timed_out,
     has_pair_timed_out,
     is_in_sync,
     learner_problem,
     named,
     role_of,
+    slave_of,
 )
 from ..module_utils.rmq_waiting import RESUME, Wait, read_readiness
 
@@ -143,6 +147,7 @@ class Inspection:
         self.causes = []
         self.has_timed_out = False  # Where a server is only down, its kernel refuses at once.
         self.role = ""
+        self.slave = ""
         self.seen = {}  # the pair's status, or the row of each nameserver
 
     def add(self, cause, text):
@@ -164,7 +169,7 @@ class Inspection:
     def all(self):
         if self.params["http"] and self.params["expect"] == "serving":
             self.check_readiness(self.params["http"])
-        if not self.missing:
+        if not self.missing and self.params["kind"] != "proxy":
             (self.nameserver if self.params["kind"] == "nameserver" else self.broker)()
         return self
 
@@ -245,6 +250,7 @@ class Inspection:
             self.add(unmet.PAIR, "pair %s: %s" % (pair, result.problem))
             return
         self.seen = result.data
+        self.slave = slave_of(result.data, pair)
         if not is_in_sync(result.data):
             self.add(unmet.PAIR, "pair %s: %s" % (pair, result.data["instruction"]["text"]))
             self.has_timed_out = has_pair_timed_out(result.data)
@@ -252,19 +258,19 @@ class Inspection:
             self.measure_copies(pair, status)
             if status["address"] == self.params["address"]:
                 self.role = role_of(result.data, pair, name)
+        for address in self.params["nameservers"] if self.params["with_records"] else []:
+            if result.data["witnesses"].get(address, {"forgot": True})["forgot"]:
+                self.add(unmet.PAIR, "%s lacks the epoch record of %s" % (address, pair))
         if self.params["peers"]:
             self.check_third_replica(pair, result.data)
 
     def check_third_replica(self, pair, status):
-        """Check that planned work keeps two copies, and leaves no replica that nobody follows."""
+        """Check that planned work keeps two copies."""
         addresses = [self.params["address"], *self.params["peers"]]
         is_stopping = self.params["expect"] == "removable"
         problem = learner_problem(status, pair, addresses)
         if problem and not (is_stopping and self.role == "learner"):
             self.add(unmet.PAIR, "pair %s: no learner could step in: %s" % (pair, problem))
-        for name in find_unlisted(status, pair, addresses) if is_stopping else []:
-            advice = "put it back, and run the playbook remove_replica with -e pair=%s" % pair
-            self.add(unmet.PAIR, "%s runs, but the inventory lacks it: %s" % (name, advice))
 
     def measure_copies(self, pair, status):
         """Note each slave's progress from the master's lags."""
@@ -323,7 +329,11 @@ def main():
     module = AnsibleModule(
         argument_spec={
             **OPTIONS,
-            "kind": {"type": "str", "choices": ["nameserver", "broker"], "default": "broker"},
+            "kind": {
+                "type": "str",
+                "choices": ["nameserver", "broker", "proxy"],
+                "default": "broker",
+            },
             "address": {"type": "str", "default": ""},
             "http": {"type": "str", "default": ""},
             "broker_name": {"type": "str", "default": ""},
@@ -336,6 +346,7 @@ def main():
                 "default": "serving",
             },
             "all_nameservers": {"type": "bool", "default": True},
+            "with_records": {"type": "bool", "default": False},
             "timeout": {"type": "int"},
             "advice": {"type": "str", "default": ""},
             "patience": {"type": "int", "default": 90},
@@ -359,6 +370,7 @@ def main():
         result = {"missing": missing, "role": inspections[0].role, "roles": roles, "waited": waited}
         result["causes"] = [cause for inspection in inspections for cause in inspection.causes]
         result["seen"] = inspections[0].seen
+        result["slave"] = inspections[0].slave
         if module.check_mode and missing and module.params["expect"] != "anything":
             module.warn("a run would wait for: %s" % "; ".join(sorted(set(missing))))
         if not missing or module.check_mode or module.params["expect"] == "anything":

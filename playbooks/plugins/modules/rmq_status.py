@@ -9,7 +9,7 @@ DOCUMENTATION = r"""
 module: rmq_status
 short_description: Ask all servers of the cluster for their status
 description:
-  - Reads only. Runs C(cluster nameservers), C(cluster list), and C(pair status) for each pair.
+  - Reads only. The I(listings) are C(cluster nameservers), C(cluster list), and C(pair status) for each pair.
   - It does not fail because of what these commands find, or because they fail.
 author: [broker_trio]
 attributes:
@@ -23,7 +23,13 @@ options:
     type: list
     elements: dict
     required: true
-  everything: {description: "Whether to run C(status) too, which adds groups, backups and pending restarts.", type: bool, default: false}
+  ask:
+    description:
+      - C(servers) runs C(status) without the groups. Where the release lacks that command, it gets the listings.
+      - C(everything) runs all of C(status), and gets the listings too unless the cluster is healthy.
+    type: str
+    choices: [listings, servers, everything]
+    default: listings
 """
 
 EXAMPLES = r"""
@@ -36,7 +42,7 @@ EXAMPLES = r"""
 RETURN = r"""
 printed:
   description:
-    - The JSON text of C(nameservers), C(brokers) and C(status), each empty if its command printed none.
+    - The JSON text of C(status) and, with the listings, of C(nameservers) and C(brokers). It is empty if the command printed none.
     - Under C(pairs), the C(stdout) for each C(pair_name). Under C(errors), why a listing is missing.
   returned: if the host has the command
   type: dict
@@ -66,7 +72,7 @@ def list_pairs(servers):
     return pairs
 
 
-def ask_cluster(cli, servers, everything):
+def ask_for_listings(cli, servers):
     nameservers = cli.ask("cluster", "nameservers")
     brokers = cli.ask("cluster", "list")
     printed = {
@@ -74,16 +80,23 @@ def ask_cluster(cli, servers, everything):
         "brokers": text_of(brokers),
         "errors": sorted({each.problem for each in (nameservers, brokers) if not each.data}),
         "pairs": [],
-        "status": "",
     }
     for name, addresses in list_pairs(servers).items():
         # Without nameservers, only --replica leads to the replicas.
         result = cli.ask("pair", "status", name, "--replica", ";".join(addresses))
         printed["pairs"].append({"pair_name": name, "stdout": text_of(result)})
-    if everything:  # Release 0.13.0 lacks this command, and prints no JSON.
-        words = ["status", "--expect", "-", "--down-after", str(DOWN_AFTER_S)]
-        printed["status"] = text_of(cli.ask(*words, stdin=json.dumps(servers)))
     return printed
+
+
+def ask_cluster(cli, servers, ask):
+    if ask == "listings":
+        return {"status": "", **ask_for_listings(cli, servers)}
+    words = ["status", "--expect", "-", "--down-after", str(DOWN_AFTER_S)]
+    words += ["--no-groups"] if ask == "servers" else []
+    result = cli.ask(*words, stdin=json.dumps(servers))  # Release 0.13.0 prints no JSON.
+    if result.data and (ask == "servers" or result.data["is_healthy"]):
+        return {"status": text_of(result)}
+    return {"status": text_of(result), **ask_for_listings(cli, servers)}
 
 
 def main():
@@ -91,14 +104,18 @@ def main():
         argument_spec={
             **OPTIONS,
             "servers": {"type": "list", "elements": "dict", "required": True},
-            "everything": {"type": "bool", "default": False},
+            "ask": {
+                "type": "str",
+                "choices": ["listings", "servers", "everything"],
+                "default": "listings",
+            },
         },
         supports_check_mode=True,
     )
     cli = Cli(module)
     if not cli.is_installed:
         module.exit_json(changed=False)
-    printed = ask_cluster(cli, module.params["servers"], module.params["everything"])
+    printed = ask_cluster(cli, module.params["servers"], module.params["ask"])
     module.exit_json(changed=False, printed=printed)
 
 

@@ -13,6 +13,8 @@ from typing import Any
 from ansible import context  # type: ignore[import-untyped]
 from ansible.errors import AnsibleError  # type: ignore[import-untyped]
 
+OUR_CALLBACK = "callback_plugins/strict_inventory.py"
+
 
 def playbook_files() -> Iterator[str]:
     """The file name of each playbook on the command line, also of one named by its collection."""
@@ -35,7 +37,7 @@ def playbook_directories() -> Iterator[str]:
 def is_our_play(play: Any) -> bool:
     """Whether a play's file is one of our playbooks, in whichever copy of the collection."""
     return any(
-        os.path.exists(os.path.join(directory, "callback_plugins/strict_inventory.py"))
+        os.path.exists(os.path.join(directory.removesuffix("/plays"), OUR_CALLBACK))
         for directory in play.get_search_path()
     )
 

@@ -11,12 +11,16 @@
     samples: "{{ hostvars[inventory_hostname] | broker_trio.cluster.prometheus_data_directory }}"
     controller_time: "{{ now().timestamp() }}"
   register: host_read
+  # The facts of this run's preflight hold until a play installs something here.
+  when: deployment_plan is not defined or host_now.facts is not defined or release_wanted is defined or base_effect | default({}) is changed
 
 - name: Store the host facts
   ansible.builtin.set_fact:
-    host_now: "{{ host_read }}"
-    host_seen_at: "{{ now().timestamp() }}"
-    host_tls_problems: "{{ hostvars | broker_trio.cluster.tls_problems(groups, inventory_hostname, my_tls_texts, host_read) }}"
+    host_now: "{{ host_fresh }}"
+    host_seen_at: "{{ host_seen_at if host_read is skipped else now().timestamp() }}"
+    host_tls_problems: "{{ hostvars | broker_trio.cluster.tls_problems(groups, inventory_hostname, my_tls_texts, host_fresh) }}"
+  vars:
+    host_fresh: "{{ host_now if host_read is skipped else host_read }}"
 
 - name: Find the release that the cluster runs
   ansible.builtin.import_tasks: ../cluster_release.yml

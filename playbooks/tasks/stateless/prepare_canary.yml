@@ -10,7 +10,7 @@
 - name: Prepare the host
   ansible.builtin.include_role:
     name: "broker_trio.cluster.{{ each_role }}"
-  loop: [base, runtime]
+  loop: "{{ ['runtime'] if base_effect is defined else ['base', 'runtime'] }}" # monitoring.yml prepares a monitor
   loop_control: {loop_var: each_role}
   when: wants_canary # again, now that the host's facts are known
   tags: [always] # the roles' own tags select their tasks

@@ -64,19 +64,10 @@ def down_hosts(groups: Groups, names: Sequence[str]) -> list[str]:
 
 def advise_on_host(groups: Groups, host: str) -> str:
     """What to do about a host that is down."""
-    steps = []
-    if host in groups["brokers"]:
-        steps.append(
-            f"put a new host in its place in the group brokers, and run {playbook_command('site')}"
-        )
-    if host in groups["nameservers"]:
-        steps.append(
-            "replace or delete it in the group nameservers, and run "
-            + playbook_command("replace_nameserver")
-        )
     if 2 * len(down_hosts(groups, ["nameservers"])) > len(groups["nameservers"]):
-        steps = [f"and so are most nameservers, run {playbook_command('recover_majority')}"]
-    for_good = "; only then ".join(steps) or "replace or delete it in the inventory"
+        for_good = f"and so are most nameservers, run {playbook_command('recover_majority')}"
+    else:
+        for_good = f"replace or delete it in the inventory, and run {playbook_command('site')}"
     return f"start {host}, and run this again. If it is lost for good, {for_good}"
 
 
@@ -171,38 +162,3 @@ def _find_missing_brokers(hostvars: HostVars, groups: Groups) -> Iterator[str]:
         # `pair` has the digests of the key that the server shares with its peer.
         if not any(server and server["pair"] for server in servers):
             yield f"no other replica of {name} runs"
-
-
-def restart_obstacles(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Say why servers cannot restart while hosts are down, and what to do.
-
-    Only *stale* servers need a restart: those whose files have changed since they started. The
-    roles have listed a host's stale brokers in `broker_stale`, and have set `nameserver_stale`.
-    """
-    down = groups.get(DOWN, [])
-    brokers = all_instances(hostvars, groups["brokers"])
-    lost_replicas = {each["name"]: each["host"] for each in brokers if each["host"] in down}
-    problems = []
-    needed = []
-    for each in brokers:
-        is_stale = each["instance"] in hostvars[each["host"]].get("broker_stale", [])
-        if is_stale and (peer := lost_replicas.get(each["name"])):
-            has_third = sum(one["name"] == each["name"] for one in brokers) > 2
-            harm = "would lack a second copy" if has_third else "would take no sends"
-            problems.append(
-                f"{peer} is unreachable, so {each['name']} {harm} while {each['replica']} "
-                "restarts with its new files"
-            )
-            needed.append(peer)
-    lost_nameservers = down_hosts(groups, ["nameservers"])
-    count = len(groups["nameservers"])
-    if lost_nameservers and count - len(lost_nameservers) - 1 <= count // 2:
-        for host in groups["nameservers"]:
-            if hostvars[host].get("nameserver_stale"):
-                problems.append(
-                    f"{', '.join(lost_nameservers)} is unreachable, so the nameservers would have no "
-                    f"majority while {host} restarts with its new files"
-                )
-                needed += lost_nameservers
-    advice = [f"next: {advise_on_host(groups, host)}" for host in dict.fromkeys(needed)]
-    return problems + advice

@@ -37,7 +37,6 @@ DOWN = "hosts_down"
 """The group in which preflight puts the hosts that the run goes on without."""
 
 THIRD_ID = 2  # the broker_id of a pair's third replica
-RESTART_ORDER = ("learner", "slave", "master")
 
 NAMESERVER_UNIT = "broker-trio-nameserver.service"
 OF_INSTANCES = (
@@ -255,12 +254,6 @@ def servers_of(
         }
         for each in all_instances(hostvars, hosts)
     ]
-
-
-def current_role(hostvars: HostVars, host: str, roles: Mapping[str, str]) -> str:
-    """The last of `RESTART_ORDER` that one of the host's brokers has now. `roles` is by address."""
-    mine = [roles.get(each["address"]) or "slave" for each in instances_of(hostvars[host])]
-    return max(mine, key=RESTART_ORDER.index, default="slave")
 
 
 def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:

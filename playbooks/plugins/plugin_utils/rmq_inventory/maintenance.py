@@ -12,9 +12,10 @@ the silences in Alertmanager.
 from collections.abc import Sequence
 from itertools import permutations
 
+from broker_trio.ops.deployment.restarts import RESTART_ORDER
+
 from .failover import can_learner_step_in, list_possible_members, pairs_of
 from .instances import (
-    RESTART_ORDER,
     Groups,
     HostVars,
     Instance,
@@ -115,10 +116,8 @@ def patch_order(hostvars: HostVars, groups: Groups, hosts: Sequence[str], every:
 
     def rank(host: str) -> int:
         if host in groups["brokers"]:
-            roles = (
-                one for one in RESTART_ORDER if host in groups.get(f"brokers_restart_{one}", [])
-            )
-            return RESTART_ORDER.index(next(roles, "slave"))
+            roles = [each["role"] or "slave" for each in hostvars[host]["brokers_today"]["results"]]
+            return max(map(RESTART_ORDER.index, roles))
         return -1 if host in groups["nameservers"] else len(RESTART_ORDER)
 
     def has_work(host: str) -> bool:

@@ -1,4 +1,4 @@
-"""Small filters for the playbooks restart, decommission, destroy, restore and support_bundle.
+"""Small filters for the playbooks decommission, destroy, restore and support_bundle.
 
 Most of them read the facts of the module rmq_host, which an earlier task has registered (as
 `host_now` in preflight.yml, and as `host_read` in destroy.yml):
@@ -20,12 +20,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .instances import (
-    RESTART_ORDER,
-    Groups,
     HostVars,
     Instance,
     facts_of,
-    proxy_hosts,
 )
 
 TaskResult = Mapping[str, Any]
@@ -54,27 +51,6 @@ def query_host(results: Sequence[TaskResult]) -> str:
         return can_query_cluster(read), bool(read.get("facts", {}).get("release")), "facts" in read
 
     return str(max(results, key=fitness)["candidate"])
-
-
-def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("all",)) -> str:
-    """Describe the order of the restarts, for the hosts and tags of this run.
-
-    An earlier task has sorted the brokers' hosts by their current role, into the groups
-    `brokers_restart_learner`, `brokers_restart_slave` and `brokers_restart_master`.
-    """
-    order = []
-    only = ""
-    if {"all", "restart_nameservers"} & set(tags):
-        order += [each for each in groups.get("nameservers", []) if each in hosts]
-    if order and len(groups["nameservers"]) == 1:
-        only = f"; while {order[0]}, the only nameserver, is down, new clients find no broker"
-    for role in RESTART_ORDER:
-        order += [each for each in groups.get(f"brokers_restart_{role}", []) if each in hosts]
-    has_proxies = {"all", "restart_proxies"} & set(tags) and set(proxy_hosts(groups)) & set(hosts)
-    if has_proxies and not order:
-        return "plan: restart the proxies, one at a time"
-    only += "; then the proxies" if has_proxies else ""
-    return f"plan: restart {', '.join(order)}, one at a time; a master switches over first{only}"
 
 
 # -- decommission and destroy ---------------------------------------------------------------------

@@ -113,11 +113,12 @@ def hosts_to_query_for_release(
 ) -> list[str]:
     """Return the servers' hosts outside `--limit`, if only they can tell the cluster's release.
 
-    That is so if all of `hosts`, those of the run, are new.
+    That is so if all of `hosts`, those of the run, are new, and no earlier play has read the others.
     """
     if any(deployed_release(hostvars[host].get("host_now")) for host in hosts):
         return []
-    return [host for host in hosts_of(groups, SERVER_GROUPS) if host not in hosts]
+    others = [host for host in hosts_of(groups, SERVER_GROUPS) if host not in hosts]
+    return [] if others and "release_wanted" in hostvars[others[0]] else others
 
 
 def common_release(hostvars: HostVars, hosts: Sequence[str], asked: Iterable[TaskResult]) -> str:

@@ -38,6 +38,18 @@ KEY_FILE = "/run/credentials/broker-trio-broker@%s.service/pair-key"
 CONNECTION_LIMITS = {"connections_max": 16_384, "connections_per_address_max": 8_192}
 
 
+def listed_nameservers(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
+    """The nameservers in a host's files: the inventory's, except while a run changes that list."""
+    listed = hostvars[host].get("nameservers_listed")
+    return list(listed or nameservers_of(hostvars, groups.get("nameservers", [])))
+
+
+def serving_nameservers(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
+    """The nameservers that commands ask. One that joins counts from its step on."""
+    listed = listed_nameservers(hostvars, groups, host)
+    return [one for one in nameservers_of(hostvars, groups.get("nameservers", [])) if one in listed]
+
+
 def nameserver_toml(hostvars: HostVars, groups: Groups, host: str) -> str:
     """The settings of a nameserver as TOML."""
     return to_toml(nameserver_tree(hostvars, groups, host))
@@ -47,7 +59,7 @@ def nameserver_tree(hostvars: HostVars, groups: Groups, host: str) -> Tree:
     """The settings that the inventory gives a nameserver."""
     variables = hostvars[host]
     mine = nameserver_of(hostvars[host])
-    everybody = nameservers_of(hostvars, groups["nameservers"])
+    everybody = listed_nameservers(hostvars, groups, host)
     tree = {
         "listen": mine["address"],
         "name": host,
@@ -82,7 +94,7 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
         "cluster_name": option(variables, "cluster_name"),
         "listen": each["address"],
         "address": each["address"],
-        "nameservers": nameservers_of(hostvars, groups.get("nameservers", [])),
+        "nameservers": listed_nameservers(hostvars, groups, host),
         "data": each["data"],
         "allow_insecure_listen": option(variables, "allow_insecure_listen"),
         "log_json": True,

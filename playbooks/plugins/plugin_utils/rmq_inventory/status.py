@@ -129,12 +129,12 @@ def _explain_down_servers(
     return undeployed, ", ".join(starts)
 
 
-def _read_answer(hostvars: HostVars, groups: Groups, printed: TaskResult) -> ClusterStatus:
+def read_answer(printed: TaskResult, expected: Sequence[ExpectedServer]) -> ClusterStatus:
     if not printed:
         return ClusterStatus(is_healthy=False, needs_person=True, is_reached=False, next_command="")
     if printed["status"]:
         return read_status(printed["status"].encode())
-    status = judge_status(_observe(printed), _expect(hostvars, groups))
+    status = judge_status(_observe(printed), expected)
     note = Concern(level="note", kind="unobserved", subject="groups", text=ONLY_SERVERS)
     return replace(status, concerns=(*status.concerns, note))
 
@@ -142,13 +142,16 @@ def _read_answer(hostvars: HostVars, groups: Groups, printed: TaskResult) -> Clu
 def status_report(hostvars: HostVars, groups: Groups, asked: TaskResult) -> dict[str, Any]:
     """Return the `lines` of status.yml for people, and what is `told` in its JSON recap."""
     printed = asked.get("printed", {})
-    status = _read_answer(hostvars, groups, printed)
+    status = read_answer(printed, _expect(hostvars, groups))
     undeployed, starts = _explain_down_servers(hostvars, groups, status)
     if own := [*_find_blind_spots(hostvars, groups, asked), *undeployed]:
         concerns = (*own, *status.concerns)
         status = replace(status, concerns=concerns, is_healthy=False, needs_person=True)
-    listings = parsed(printed.get("nameservers", "")) | parsed(printed.get("brokers", ""))
-    loss = loss_advice(hostvars, groups, listings, printed.get("pairs", []))
+    if "status" in printed and "pairs" not in printed:  # A healthy cluster has lost nothing.
+        loss = {"playbook": "", "lines": [], "brokers": []}
+    else:
+        listings = parsed(printed.get("nameservers", "")) | parsed(printed.get("brokers", ""))
+        loss = loss_advice(hostvars, groups, listings, printed.get("pairs", []))
     # The playbook that repairs a loss must run before anything is started or promoted.
     if loss["playbook"]:
         starts = ""
@@ -199,7 +202,7 @@ def master_lines(hostvars: HostVars, groups: Groups, asked: TaskResult) -> list[
     if "printed" not in asked:
         return [NOT_ASKED]
     lines = []
-    for pair in judge_status(_observe(asked["printed"]), _expect(hostvars, groups)).pairs:
+    for pair in read_answer(asked["printed"], _expect(hostvars, groups)).pairs:
         master = f"{pair.master} on {pair.master_host} is the master" if pair.master else ""
         lines.append(f"{pair.name}: {'; '.join(filter(None, (master, pair.problem)))}")
     return lines

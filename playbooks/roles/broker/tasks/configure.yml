@@ -11,7 +11,7 @@
     delete_unread: "{{ broker_delete_unread | bool or must_compare_all | default(false) }}"
     max_unread: "{{ broker_max_unread }}"
     must_compare: "{{ must_compare_all | default(false) }}"
-  loop: "{{ my_broker_instances }}"
+  loop: "{{ my_broker_instances | rejectattr('address', 'in', deployment_plan.with_wanted_settings | default([])) }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   register: broker_compared
 

@@ -19,8 +19,9 @@ broker_texts:
   settings: "{{ lookup('ansible.builtin.template', 'broker.toml.j2') }}"
 broker_hashes: >-
   {{ dict(broker_paths.values() | zip(broker_paths | map('extract', broker_texts) | map('hash', 'sha256'))) if ansible_check_mode else {} }}
-broker_live: >- # the instances whose settings file needs no restart
-  {{ broker_compared.results | default([]) | selectattr('is_live') | map(attribute='broker_each.instance') | list }}
+broker_digests: >- # of those that need a restart, beside the settings
+  {{ {broker_paths.unit: broker_texts.unit | hash('sha256'), broker_paths.dropin: broker_texts.dropin | hash('sha256')}
+     | combine({broker_key_file: broker_pair_key | hash('sha256')} if broker_key_file in broker_files else {}) }}
 broker_slice: /etc/systemd/system/broker_trio.slice
 broker_slice_text: "{{ lookup('ansible.builtin.template', 'broker_trio.slice.j2') }}"
 broker_jobs: "{{ hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname) }}"

@@ -4,9 +4,7 @@
     apply:
       - name: "{{ server.kind }}"
         files: ["{{ server.unit_file }}", "{{ server.settings_file }}"]
-        hashes: >-
-          {{ {server.unit_file: common_server_texts.unit | hash('sha256'), server.settings_file: common_server_texts.settings | hash('sha256')}
-             if ansible_check_mode else {} }}
+        hashes: "{{ common_server_digests }}"
         run:
           - systemctl daemon-reload
           - systemctl enable --quiet {{ server.unit }}

@@ -8,5 +8,3 @@ nameserver_user: "{{ base_user | default('broker-trio') }}"
 nameserver_texts:
   unit: "{{ lookup('ansible.builtin.template', 'broker-trio-nameserver.service.j2') }}"
   settings: "{{ lookup('ansible.builtin.template', 'nameserver.toml.j2') }}"
-nameserver_hashes: >-
-  {{ dict(nameserver_paths.values() | zip(nameserver_paths | map('extract', nameserver_texts) | map('hash', 'sha256'))) if ansible_check_mode else {} }}

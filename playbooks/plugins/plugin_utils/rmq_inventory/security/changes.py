@@ -258,7 +258,7 @@ def scrape_labels(variables: Variables) -> dict[str, str]:
     if security_mode(variables, "tls") == "disabled":
         return {}
     # The roles `broker` and `nameserver` set these variables, so this run has deployed the host.
-    is_deployed = "broker_stale" in variables or "nameserver_stale" in variables
+    is_deployed = "broker_services" in variables or "nameserver_service" in variables
     lacks = any(each["tls"] == "disabled" for each in running(variables).values())
     scheme = "http" if lacks and not is_deployed else "https"
     return {"__scheme__": scheme, "__tls_name": option(variables, "tls_certificate_name")}

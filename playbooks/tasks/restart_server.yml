@@ -1,8 +1,8 @@
 ---
-# Restarts a broker with the wanted release, if its pair is healthy. A master hands over to its
-# slave before.
-- name: Make this broker a slave that can be stopped safely
-  ansible.builtin.import_tasks: spare_broker.yml
+# Restarts the server `restarting` with the wanted release, if the cluster can spare it, and waits until it serves again.
+- name: Make sure that the cluster can spare this server
+  ansible.builtin.import_tasks: spare_server.yml
+  vars: {spared: "{{ restarting }}"}
 
 - name: Restart the server while its alerts are silenced
   block:
@@ -12,28 +12,26 @@
 
     - name: Activate the release and restart the server
       broker_trio.cluster.rmq_service:
-        unit: "{{ broker_each.unit }}"
-        stamp: "/run/broker-trio/{{ broker_each.instance }}/started"
-        http: "{{ broker_each.http }}"
-        release: "{{ wanted_release }}"
+        unit: "{{ restarting.unit }}"
+        http: "{{ restarting.http }}"
+        release: "{{ host_now.facts.release if plan_restarts_all is defined else wanted_release }}"
         root: "{{ runtime_root | default('/opt/broker-trio') }}"
         program: "{{ broker_program }}"
         state: restarted
 
     - name: Wait until the server is ready again
       broker_trio.cluster.rmq_state:
+        kind: "{{ restarting.kind }}"
         nameservers: "{{ nameserver_addresses }}"
-        address: "{{ broker_each.address }}"
-        http: "{{ broker_each.http }}"
-        broker_name: "{{ broker_each.name }}"
-        pair: "{{ restart_peer | length > 0 }}"
-        peers: "{{ hostvars | broker_trio.cluster.peer_addresses(groups, inventory_hostname, broker_each) }}"
+        address: "{{ restarting.address }}"
+        http: "{{ restarting.http }}"
+        broker_name: "{{ restarting.name }}"
+        pair: "{{ restarting.peers | length > 0 }}"
+        peers: "{{ restarting.peers }}"
         program: "{{ broker_program }}"
         all_nameservers: "{{ nameservers_are_up }}"
         patience: 120
       when: not ansible_check_mode
-      vars:
-        restart_peer: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
   always:
     - name: Remove the silences
       ansible.builtin.import_tasks: silence.yml
