@@ -10,7 +10,6 @@ import itertools
 import json
 import re
 import socket
-import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from functools import partial
@@ -24,19 +23,17 @@ from broker_trio.client.connect import connect
 from broker_trio.client.errors import AccessRefused
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.machines import Lab
-from broker_trio.ops.lab.network import BRIDGE, Way, cut_command
-from broker_trio.ops.lab.plan import CONTROLLER, NETWORK, PREFIX_BITS, HostCounts
-from tests.fleet.controller import ROOT
+from broker_trio.ops.lab.network import Way, cut_command
+from broker_trio.ops.lab.plan import CONTROLLER, HostCounts
+from tests.fleet.balancer import JAVA_DEFAULTS, SOURCE, VARIABLES, running_haproxy
 from tests.fleet.drills import drilled
 from tests.fleet.plays import Fleet, figure
-from tests.interop.balancers import find_program
 from tests.interop.driver import Driver
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1)
 ADDRESS: Final = f"{CONTROLLER}:10911"
-SOURCE: Final = NETWORK + "200"
 QUEUES: Final = 4
 CONNECTIONS_MAX: Final = 50  # from one address
 TOPICS: Final = ("killed", "powerless", "orders", "invoices")
@@ -49,30 +46,12 @@ UNITS: Final = {
     "broker-a0": "broker-trio-broker@broker-a-1.service",
     "broker-a1": "broker-trio-broker@broker-a-2.service",
 }
-JAVA_DEFAULTS: Final = ("-Drocketmq.client.rebalance.waitInterval=20000", "-Dunhurried=true")
-"""They undo what the driver does to speed up other tests."""
-
-
-def documented_config(lab: Lab) -> str:
-    page = (ROOT / "docs/operating/pair-balancer.md").read_text()
-    (config,) = re.findall(r"(?s)```haproxy\n(.*?)```", page)
-    addresses = {
-        "10.20.0.100": CONTROLLER,
-        "10.20.0.5": SOURCE,
-        "10.20.0.21": lab.plan.host("broker-a0").address,
-        "10.20.0.22": lab.plan.host("broker-a1").address,
-    }
-    config = re.sub(r"\d+\.\d+\.\d+\.\d+", lambda found: addresses[found[0]], config)
-    # The limit of open files may be too low here for so many connections.
-    return config.replace("maxconn 16384", "maxconn 256")
 
 
 @pytest.fixture(scope="module")
 def fleet(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     fleet = Fleet(lab, bundle, tmp_path_factory.mktemp("balancer"))
-    fleet.variables |= {
-        "broker_balancer": CONTROLLER,
-        "broker_balancer_sources": [SOURCE],
+    fleet.variables |= VARIABLES | {
         "base_client_networks": [CONTROLLER],
         "base_operator_networks": [CONTROLLER],
         "broker_settings": {"remoting": {"connections_per_address_max": CONNECTIONS_MAX}},
@@ -80,17 +59,8 @@ def fleet(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> I
         "accounts": [{"name": "shop", "secret": SECRET, "allow": SHOP_RIGHTS}],
     }
     fleet.play("site")
-    lab.inside("ip", "address", "add", f"{SOURCE}/{PREFIX_BITS}", "dev", BRIDGE)
-    config = fleet.directory / "haproxy.cfg"
-    config.write_text(documented_config(lab))
-    command = lab.network_command([find_program("haproxy"), "-db", "-f", str(config)])
-    with (fleet.directory / "haproxy.log").open("wb") as log:
-        haproxy = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-    try:
+    with running_haproxy(fleet, list(UNITS)):
         yield fleet
-    finally:
-        haproxy.kill()
-        haproxy.wait()
 
 
 @pytest.fixture(scope="module")
