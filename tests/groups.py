@@ -137,6 +137,7 @@ GROUPS: Final = (
               "scaling backup restart rebuild change destroy support_bundle", 2),
     _on_hosts("fleet-majority", 470, "lost_majority"),
     _on_hosts("fleet-three", 500, "three_replicas"),
+    Group("fleet-lost-host", 900, (*HOSTS, Need.BALANCERS), _files("fleet", "lost_host")),
     _on_hosts("fleet-security", 1000, "migration secured team automatic_failover", 2),
     _on_hosts("fleet-monitoring", 800,
               "planned_work host_runbooks existing_monitoring monitoring package_sources", 2),

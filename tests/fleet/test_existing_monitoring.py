@@ -81,9 +81,9 @@ def test_existing_prometheus_scrapes_the_cluster(fleet: Unmonitored) -> None:
     assert [each for each in alerts if each["labels"].get("cluster") != "lab"] == []
 
 
-def test_existing_prometheus_follows_scale_out(fleet: Unmonitored) -> None:
+def test_existing_prometheus_follows_a_new_host(fleet: Unmonitored) -> None:
     fleet.left_out = frozenset()
-    fleet.play("scale_out")
+    fleet.play("site")
     fleet.wait_until_scraped("ns1", "broker-a0", "broker-a1", PROXY)
 
 

@@ -118,7 +118,6 @@ def test_an_empty_slave_is_rebuilt_under_load(healthy: Fleet) -> None:
 
 
 def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
-    """The master must learn the address, and a switchover before that would leave no master."""
     small.wait_until_healthy()
     old, _ = slave_of(small)
     small.lab.power_off(old)
@@ -127,7 +126,9 @@ def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
     small.left_out = frozenset({old})
     with small.load("new-address", *AGAIN) as ledger:
         assert advised_playbook(small) == "site"
-        small.play("site")
+        play = small.play("site")
+    assert "plan: sends to broker-a have one copy until a slave is in sync" in play.output
+    assert "restarted a server" not in play.output
     unharmed(ledger.judge("a slave at another address"))
     small.wait_until_healthy()
     before = small.master()
@@ -136,9 +137,8 @@ def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
 
 
 def test_nameserver_is_added_on_the_host_of_a_running_broker(small: Small) -> None:
-    """This is the second step after the loss of a host that had both."""
     (small.directory / "inventory/more.yml").write_text("nameservers: {hosts: {broker-b0: {}}}\n")
-    assert "plan: add nameserver broker-b0;" in small.play("scale_out").output
+    assert "plan: add the nameserver on broker-b0" in small.play("site").output
     words = ["topic", "route", TOPIC, *small.login, "-n", f"{small.address('broker-b0')}:9876"]
     route = subprocess.check_output(small.lab.network_command([small.cli, *words]), text=True)
     assert "broker-a" in route

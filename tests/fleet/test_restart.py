@@ -18,7 +18,10 @@ def test_a_restart_costs_no_client_anything(small: Small) -> None:
         dry_run, play = small.rehearsed("restart")
     figure("restart of everything", hosts=len(small.hosts), seconds=round(play.seconds, 1))
     last = [host for host in small.hosts if host.startswith("ns")]
-    assert f"plan: restart {', '.join([*last, slave, before])}, one at a time" in dry_run.output
+    planned = re.findall(r"plan: restart .*? on ([\w-]+)", dry_run.output)
+    assert planned == [*last, slave, before, *last]  # The proxies come last.
+    assert f"on {slave}: sends have one copy" in dry_run.output
+    assert f"on {before}: it is the master, and switches over first" in dry_run.output
     unharmed(ledger.judge("restart under load"))
     assert small.master() == slave
 

@@ -1,6 +1,6 @@
 """A cluster grows by a nameserver and a pair under load, and then loses its first pair.
 
-    ns1, broker-a ─ scale_out ─▶ ns1, ns2, broker-a, broker-b ─ decommission ─▶ ns1, ns2, broker-b
+    ns1, broker-a ─── site ────▶ ns1, ns2, broker-a, broker-b ─ decommission ─▶ ns1, ns2, broker-b
 
 Afterwards the inventory's first broker hosts have no settings, so that they cannot sign in.
 """
@@ -29,26 +29,27 @@ def list_missing_brokers(small: Small) -> list[list[str] | None]:
     return [row.get("missing") for row in rows]
 
 
-def test_scale_out_does_what_check_mode_said_and_fails_no_send(small: Small) -> None:
+def test_site_adds_hosts_as_check_mode_said_and_fails_no_send(small: Small) -> None:
     """The producer knows only ns1, and finds the new pair without a restart."""
     small.lab.add("ns2", "nameservers")
     small.lab.add("broker-b0", "brokers")
     small.lab.add("broker-b1", "brokers")
     small.known_nameservers = frozenset({"ns1"})
-    dry_run = small.dry_run("scale_out")
+    dry_run = small.dry_run("site")
     before = started(small)
     with small.load("scale-out") as ledger:
-        play = small.play("scale_out", "--diff")
+        play = small.play("site", "--diff")
         wait_for(lambda: has_messages(small, "broker-b"), "the producer to find broker-b", 180)
     small.known_nameservers = None
     unharmed(ledger.judge("scale out under load"))
 
-    assert "plan: add nameserver ns2, broker broker-b; 3 hosts restarted" in dry_run.output
+    for line in ("add broker-b/1 on broker-b0", "add the nameserver on ns2", "no server restarts"):
+        assert f"plan: {line}" in dry_run.output
     assert {host for host, _ in dry_run.changed_tasks} >= {"ns2", "broker-b0", "broker-b1"}
     agree(dry_run, play)
     assert ("ns1", "Apply topics") in play.changed_tasks
-    assert "clients keep the nameservers that they know" in play.output
-    assert started(small) != before
+    assert "clients keep their list of nameservers" in play.output
+    assert started(small) == before
     assert list_missing_brokers(small) == [[], []]
 
 
@@ -66,6 +67,16 @@ def test_client_with_the_longer_list_uses_the_new_nameserver(small: Small) -> No
     wait_for(lambda: list_missing_brokers(small) == [[], []], "ns1 to know both pairs again", 120)
     unharmed(ledger.judge("the old nameserver away"))
     small.wait_until_healthy()
+
+
+def test_site_refuses_to_shut_out_a_pair_that_still_runs(small: Small) -> None:
+    small.left_out = frozenset(FIRST_PAIR)
+    try:
+        refused = small.play("site", good=False)
+    finally:
+        small.left_out = frozenset()
+    assert "run the playbook decommission with -e pair=broker-a" in refused.failures
+    assert refused.changed_tasks == set()
 
 
 def test_decommission_only_drains_a_pair_with_unread_messages(small: Small) -> None:
@@ -131,3 +142,12 @@ def test_decommissioned_hosts_can_leave_the_inventory(small: Small) -> None:
     small.left_out |= set(FIRST_PAIR)
     small.play("site")
     small.program("produce", TOPIC, text="afterwards\n")
+
+
+def test_one_of_two_nameservers_leaves_while_it_runs(small: Small) -> None:
+    small.left_out |= {"ns1"}
+    small.play("site")
+    units = small.lab.execute("ns1", "systemctl", "list-units", "--state=active", "broker-trio-*")
+    assert "broker-trio-nameserver" not in units.stdout
+    small.program("produce", TOPIC, text="with one nameserver\n")
+    small.program("status", "--wait-for", "servers")

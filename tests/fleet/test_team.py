@@ -133,14 +133,15 @@ def test_dead_nameserver_is_left_out_and_then_replaced(team: Team) -> None:
     play = team.play("site", good=False)
     assert (play.code, "ns3 is unreachable, and this run" in play.failures) == (2, True)
     assert play.changed_tasks == {("ns1", "Apply topics")}
-    assert "broker_trio.cluster.replace_nameserver" in summary_of(play)
+    assert "replace or delete it in the inventory" in summary_of(play)
 
     team.lab.add("ns4", "nameservers")
     team.left_out = frozenset({"ns3"})
     with team.load("replacement") as ledger:
-        replaced = team.play("replace_nameserver")
+        replaced = team.play("site")
     unharmed(ledger.judge("a replaced nameserver"))
-    assert "plan: add nameserver ns4; remove nameserver " in replaced.output
+    assert "plan: add the nameserver on ns4" in replaced.output
+    assert "restarted a server" not in replaced.output
 
     # Without ns1, a majority includes the new nameserver, so it must have the pair's record.
     team.wait_until_healthy()

@@ -10,7 +10,7 @@ import pytest
 from tests.fleet.controller import ROOT, installed, tree_of_next_release
 from tests.fleet.drills import drilled, found_in, left
 from tests.fleet.plays import Play
-from tests.fleet.small_cluster import SENT, Small, unharmed
+from tests.fleet.small_cluster import SENT, Small, started, unharmed
 
 pytestmark = pytest.mark.fleet
 
@@ -18,9 +18,9 @@ THIRD = "broker-a2"
 REPLICAS = {"broker-a0": "broker-a/1", "broker-a1": "broker-a/2", THIRD: "broker-a/3"}
 
 
-def type_section(fleet: Small, title: str, edit: Callable[[], object]) -> list[Play]:
-    """Run the commands of a section of the manual. `edit` stands for the operator's editor."""
-    section = (ROOT / "docs/operating/scaling.md").read_text().partition(f"## {title}\n")[2]
+def change_hosts(fleet: Small, edit: Callable[[], object]) -> list[Play]:
+    """Run the manual's commands for a change of hosts. `edit` stands for the operator's editor."""
+    section = (ROOT / "docs/operating/scaling.md").read_text()
     plays = []
     for line in re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].splitlines():
         match shlex.split(line):
@@ -44,11 +44,13 @@ def assert_two_copies(report: dict[str, Any]) -> None:
     assert set(report["durability"]) == {"replicated_disk"}, report["durability"]
 
 
-def test_site_adds_a_third_replica_without_a_failed_send(small: Small) -> None:
+def test_site_adds_a_third_replica_without_a_restart(small: Small) -> None:
     small.wait_until_healthy()
+    before = started(small)
     with small.load("add") as ledger:
-        type_section(small, "Add a third replica", lambda: small.lab.add(THIRD, "brokers"))
-    unharmed(ledger.judge("a third replica is added"))
+        change_hosts(small, lambda: small.lab.add(THIRD, "brokers"))
+    assert_two_copies(ledger.judge("a third replica is added"))
+    assert started(small) == before
     assert small.pair()["whole"]
     assert set(hosts_by_state(small)) == {"owner", "slave", "learner"}
 
@@ -58,7 +60,7 @@ def test_a_rolling_restart_acknowledges_nothing_with_one_copy(small: Small) -> N
     with small.load("restart") as ledger:
         play = small.play("restart", "--tags", "restart_brokers")
     order = [before["learner"], before["slave"], before["owner"]]
-    assert f"plan: restart {', '.join(order)}, one at a time" in play.output
+    assert re.findall(r"plan: restart \S+ on (\S+): .*keep two copies", play.output) == order
     assert {host for host, _ in play.changed_tasks} == set(order)
     assert_two_copies(ledger.judge("restart of three replicas"))
     assert small.pair()["whole"]
@@ -132,17 +134,14 @@ def test_third_replica_is_removed_although_it_is_the_master(small: Small) -> Non
     assert small.master() == THIRD
 
     def delete_host() -> None:
-        assert set(hosts_by_state(small).values()) == set(small.members)
         small.left_out = frozenset({THIRD})
 
     with small.load("remove") as ledger:
-        type_section(small, "Remove a third replica", delete_host)
-    unharmed(ledger.judge("the third replica is removed"))
+        change_hosts(small, delete_host)
+    assert_two_copies(ledger.judge("the third replica is removed"))
     status = small.pair()
     assert status["whole"]
     assert not any("replica_set" in one for one in status["replicas"].values())
     assert small.has(THIRD, "/var/lib/broker-trio/broker-a-3/commitlog")
     assert not small.has(THIRD, "/etc/broker-trio/broker-a-3.toml")
     assert sorted(small.read("afterwards", len(SENT))) == sorted(SENT)
-    refused = small.play("remove_replica", pair="broker-a", good=False)
-    assert "broker-a has no third replica" in refused.failures

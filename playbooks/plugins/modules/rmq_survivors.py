@@ -137,7 +137,7 @@ class SurvivorPromotion:
         elif has_majority(status, replica):
             text = (
                 "most nameservers of %s respond (%s): stop those that the inventory no longer "
-                "has, or replace them one at a time with the playbook replace_nameserver"
+                "has, or replace them with the playbook site"
             )
             responding = ", ".join(sorted(status["witnesses"]))
             self.cli.fail(text % (replica["broker_name"], responding), rc=REFUSED)
