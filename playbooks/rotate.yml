@@ -72,3 +72,22 @@
           ansible-playbook -i INVENTORY broker_trio.cluster.rotate -e what=ca -e clients=done
       run_once: true
       when: rotate_waits
+
+# Browsers trust the new CA by now, as every other client does.
+- name: Give Grafana a certificate of the new CA
+  hosts: "{{ 'monitors' if groups.monitors is defined and what | default('') == 'ca' and clients | default('') == 'done' else '!all' }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  tasks:
+    - name: Leave a monitor without our Grafana
+      ansible.builtin.meta: end_host
+      when: not hostvars | broker_trio.cluster.grafana_has_tls(groups, inventory_hostname)
+
+    - name: Read Grafana's certificate
+      broker_trio.cluster.rmq_host:
+      register: host_now
+
+    - name: Renew it
+      ansible.builtin.import_role: {name: broker_trio.cluster.grafana, tasks_from: certificate.yml}

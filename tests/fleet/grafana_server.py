@@ -11,6 +11,7 @@ import base64
 import json
 import os
 import re
+import ssl
 import sys
 import urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -155,6 +156,17 @@ def provisioned():
     return {**found, "problems": problems}
 
 
+def listen():
+    settings = os.environ
+    port = int(settings.get("GF_SERVER_HTTP_PORT", "3000"))
+    server = Grafana((settings.get("GF_SERVER_HTTP_ADDR", ""), port))
+    if settings.get("GF_SERVER_PROTOCOL") == "https":
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(settings["GF_SERVER_CERT_FILE"], settings["GF_SERVER_CERT_KEY"])
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+    return server
+
+
 def serve():
     """The setting gives only the first password."""
     if not PASSWORD.exists():
@@ -163,7 +175,7 @@ def serve():
         PASSWORD.write_text(Path(file[1]).read_text().strip() if file else setting)
     found = provisioned()
     Path("/run/grafana-stub.json").write_text(json.dumps(found))
-    server = Grafana(("", int(os.environ.get("GF_SERVER_HTTP_PORT", "3000"))))
+    server = listen()
     server.keep_source(found["uid"], {"name": "Broker Trio", "url": found["datasource"]})
     server.serve_forever()
 

@@ -43,10 +43,13 @@
     body_format: json
     body: "{{ (drill_report.content | b64decode | from_json).annotation }}"
     timeout: 10
-    use_proxy: "{{ drill_grafana is match('https:') }}" # as in broker_trio/ops/http.py
+    ca_path: "{{ drill_grafana_trust or omit }}"
+    use_proxy: "{{ drill_grafana is match('https:') and not drill_grafana_trust }}" # as in broker_trio/ops/http.py, but monitors are near
   delegate_to: localhost
   become: false
-  vars: {ansible_become: false} # the inventory's variable would override the keyword
+  vars:
+    ansible_become: false # the inventory's variable would override the keyword
+    drill_grafana_trust: "{{ hostvars | broker_trio.cluster.grafana_trust_file(groups, drill_grafana) }}"
   register: drill_annotated
   failed_when: false # the drill is over, and its verdict stands
   no_log: true # the token

@@ -46,7 +46,7 @@ from ..plugin_utils.rmq_inventory import (
     unit_text,
     variables,
 )
-from ..plugin_utils.rmq_inventory.security import changes, files, modes, recovery, rotation
+from ..plugin_utils.rmq_inventory.security import changes, files, grafana, modes, recovery, rotation
 
 # isort: split
 # Importing rmq_inventory has made the package importable.
@@ -221,6 +221,9 @@ FILTERS = (
     files.secret_files,
     files.tls_problems,
     files.tls_sources,
+    grafana.grafana_certificate_files,
+    grafana.grafana_has_tls,
+    grafana.grafana_trust_file,
     modes.accounts_of,
     modes.is_secured,
     modes.pair_key_path,

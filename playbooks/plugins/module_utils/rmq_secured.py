@@ -32,6 +32,7 @@ CREDENTIALS = ETC + "/credentials"  # pair keys without accounts and TLS, for Lo
 CLUSTER_SECRET_FILE = SECRETS + "/inner"
 CA_FILE = ETC + "/tls/ca.pem"
 CERTIFICATE_FILE = ETC + "/tls/server.pem"
+GRAFANA_CERTIFICATE_FILE = "/etc/grafana/broker-trio.pem"
 PAIR_KEY = ".pair-key"
 NEXT = ".next"
 CLUSTER_USER = "broker-trio"
@@ -120,15 +121,20 @@ def security_facts() -> dict[str, Any]:
             "balancer": balancer.rpartition(":")[0].strip("[]"),
             "pair": [known_as(key) for key in secrets_of(f"{directory}/{name}{PAIR_KEY}")],
         }
-    served = text_of(CERTIFICATE_FILE)
-    # A key that is missing, or that others could read, is replaced together with its certificate.
-    is_sound = "PRIVATE KEY" in served and os.stat(CERTIFICATE_FILE).st_mode & 0o777 == 0o640
     return {
         "programs": servers,
         "inner": [known_as(secret) for secret in secrets_of(CLUSTER_SECRET_FILE)],
         "ca": certificates_in(text_of(CA_FILE)),
-        "certificate": certificates_in(served) if is_sound else [],
+        "certificate": served_certificates(CERTIFICATE_FILE),
+        "grafana": served_certificates(GRAFANA_CERTIFICATE_FILE),
     }
+
+
+def served_certificates(path: str) -> list[str]:
+    """A key that is missing, or that others could read, is replaced together with its certificate."""
+    served = text_of(path)
+    is_sound = "PRIVATE KEY" in served and os.stat(path).st_mode & 0o777 == 0o640
+    return certificates_in(served) if is_sound else []
 
 
 def get_page(address: str, page: str, timeout: float) -> tuple[int, str]:

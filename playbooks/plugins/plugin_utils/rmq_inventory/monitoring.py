@@ -36,6 +36,7 @@ from .alerts import (
 from .controller import ROOT, operator_path, shipped_path
 from .hosts_down import play_pattern
 from .instances import SERVER_GROUPS, Groups, HostVars, address_of, canary_hosts, hosts_of
+from .security.grafana import grafana_base_url, list_certificate_problems
 from .security.modes import accounts_of, checked_names, security_mode
 from .shipped_yaml import parse_yaml
 from .stateless import console_url, describe_target, proxy_targets
@@ -179,8 +180,8 @@ def panels_url(hostvars: HostVars, groups: Groups, host: str) -> str:
         without_login = re.sub(r"//.*@", "//", chosen)
         return without_login.rstrip("/")
     for monitor in [host, *groups.get("monitors", [])]:
-        if ports := grafana_ports(hostvars[monitor], groups):
-            return f"http://{join_address(address_of(hostvars[monitor]), ports[0])}"
+        if grafana_ports(hostvars[monitor], groups):
+            return grafana_base_url(hostvars, groups, monitor)
     return ""
 
 
@@ -225,6 +226,7 @@ def monitoring_problems(hostvars: HostVars, groups: Groups) -> list[str]:
         if option(hostvars[host], "grafana_install")
         and len(option(hostvars[host], "grafana_admin_password")) < PASSWORD_CHARS_MIN
     ]
+    problems += list_certificate_problems(hostvars, groups)
     for variables in [hostvars[host] for host in hosts_of(groups, SERVER_GROUPS)[:1]]:
         problems += _export_problems(variables, groups)
     problems += dict.fromkeys(

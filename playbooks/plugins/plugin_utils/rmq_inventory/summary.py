@@ -103,8 +103,8 @@ def _list_addresses(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, s
         yield "Grafana", url.rpartition("@")[2]  # without a password
     for host in groups.get("monitors", []):
         monitor = hostvars[host]
-        if monitor.get("grafana_is_deployed"):
-            yield "Grafana", _url_of(monitor, "grafana_port")
+        if scheme := monitor.get("grafana_served_scheme"):
+            yield "Grafana", _url_of(monitor, "grafana_port", scheme)
         yield "Prometheus", _url_of(monitor, "prometheus_port")
     symptoms = f"broker-trio runbook {SYMPTOMS}"
     if base_url := runbooks_url(hostvars, groups, groups["nameservers"][0]):
@@ -112,8 +112,8 @@ def _list_addresses(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, s
     yield "in trouble", symptoms
 
 
-def _url_of(variables: Variables, port: str) -> str:
-    return f"http://{join_address(address_of(variables), option(variables, port))}"
+def _url_of(variables: Variables, port: str, scheme: str = "http") -> str:
+    return f"{scheme}://{join_address(address_of(variables), option(variables, port))}"
 
 
 def _list_failures(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:

@@ -4,9 +4,11 @@
     folders: "{{ grafana_directories }}"
     files: "{{ grafana_provisioning_files + grafana_dashboard_files }}"
 
-- name: Write the admin password
+- name: Write the admin password and the certificate
   broker_trio.cluster.rmq_files:
-    files: [{path: "{{ grafana_password_file }}", content: "{{ grafana_admin_password | trim }}\n", group: grafana, mode: "0640"}]
+    files: "{{ [grafana_admin_password_entry] + grafana_tls_files }}"
+  vars:
+    grafana_admin_password_entry: {path: "{{ grafana_password_file }}", content: "{{ grafana_admin_password | trim }}\n", group: grafana, mode: "0640"}
   when: grafana_is_ours
   no_log: "{{ ops_hide_secrets | default(true) }}"
   diff: false

@@ -1,7 +1,8 @@
 ---
 - name: Wait until the service responds
   ansible.builtin.uri:
-    url: "http://127.0.0.1:{{ grafana_port }}/api/health"
+    url: "{{ grafana_local_url }}/api/health"
+    validate_certs: false # the certificate is not for loopback, where nobody is in between
     use_proxy: false
   register: grafana_response
   until: grafana_response.status == 200
@@ -27,7 +28,8 @@
 # /api/health is well also without the plugin for Prometheus, and then every panel is empty.
 - name: Ask Grafana whether its data source works
   ansible.builtin.uri:
-    url: "http://127.0.0.1:{{ grafana_port }}/api/datasources/uid/broker-trio/health"
+    url: "{{ grafana_local_url }}/api/datasources/uid/broker-trio/health"
+    validate_certs: false # as above
     url_username: admin
     url_password: "{{ grafana_admin_password | trim }}"
     force_basic_auth: true
@@ -41,6 +43,6 @@
 
 - name: Note that Grafana serves, and what its data source reported
   ansible.builtin.set_fact:
-    grafana_is_deployed: true
+    grafana_served_scheme: "{{ grafana_scheme }}"
     grafana_source_error: >-
       {{ (grafana_health.json.message | default(grafana_health.msg) | truncate(200)) if grafana_health is failed else '' }}

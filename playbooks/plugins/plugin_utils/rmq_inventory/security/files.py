@@ -38,14 +38,15 @@ from .modes import addresses_of, advise_on_missing, checked_names, secure_comman
 
 Texts = Mapping[str, str]
 """The contents of `trust`, of `key`, and of a `certificate` that the operator brings."""
-NOTHING: Facts = {"programs": {}, "inner": [], "ca": [], "certificate": []}
+NOTHING: Facts = {"programs": {}, "inner": [], "ca": [], "certificate": [], "grafana": []}
 
 
 def on_host(variables: Variables) -> Facts:
     """Return what preflight has read of a host's security files.
 
     `programs` has each server's modes (`auth`, `tls`) and its `floating` and `balancer` addresses.
-    `inner` has digests of the cluster secret. `ca` and `certificate` are lists of PEM certificates.
+    `inner` has digests of the cluster secret. `ca`, `certificate` and `grafana` are lists of PEM
+    certificates.
     """
     found: Facts = variables.get("host_now", {}).get("facts", {}).get("security", NOTHING)
     return found
@@ -117,21 +118,20 @@ def secret_files(
     if security_mode(variables, "tls") != "disabled":
         files[CA_FILE] = "".join(certificates_in(texts["trust"]))
         if moment != "trust":
-            served = _choose_served_pem(variables, texts, is_restarted=moment == "restarted")
-            if served:
+            names = names_of(variables)
+            names += [] if moment == "restarted" else removed_pair_addresses(variables)
+            if served := choose_served_pem(texts, names, on_host(variables)["certificate"]):
                 files[CERTIFICATE_FILE] = served
     access = {"group": option(variables, "base_user"), "mode": "0640"}
     return [{"path": path, "content": content, **access} for path, content in files.items()]
 
 
-def _choose_served_pem(variables: Variables, texts: Texts, is_restarted: bool) -> str:
-    """Return the key and certificate to write, or "" if the host's certificate needs no renewal."""
+def choose_served_pem(texts: Texts, names: list[str], present: list[str]) -> str:
+    """Return the key and certificate to write, or "" if the `present` chain needs no renewal."""
     if "certificate" in texts:
         return _join_own_pem(texts)
     authority = Authority(texts["trust"], texts["key"])
-    names = names_of(variables) + ([] if is_restarted else removed_pair_addresses(variables))
-    present = "".join(on_host(variables)["certificate"])
-    return authority.issue(names) if authority.renewal_cause(present, names) else ""
+    return authority.issue(names) if authority.renewal_cause("".join(present), names) else ""
 
 
 def _join_own_pem(texts: Texts) -> str:
