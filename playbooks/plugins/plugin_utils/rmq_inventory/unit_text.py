@@ -1,7 +1,7 @@
 """Keeps the inventory's values intact in systemd units and shell lines, by refusing or quoting them.
 
 A path or a name appears in many places, each with its own rules for spaces, quotes, `%` and `$`. So
-it must have a *form* that needs no quoting in any of them. The arguments of a program may need any
+it must have a form that needs no quoting in any of them. The arguments of a program may need any
 character, and appear in one place, so they are quoted.
 """
 
