@@ -6,6 +6,7 @@ once. Trio, Rich and the servers are imported by the command that needs them.
 
 import errno
 import functools
+import gc
 import importlib
 import sys
 from typing import Any, Final, final
@@ -232,9 +233,22 @@ def cli() -> None:
     """A message broker and nameserver that RocketMQ clients use unmodified."""
 
 
+def _load_without_collecting(name: str) -> None:
+    """Import a command, and hide the modules' objects from the garbage collector.
+
+    They live until the process ends, so it would search them in vain, now and at the exit.
+    """
+    gc.disable()
+    load(name)
+    gc.freeze()
+    gc.enable()
+
+
 def main() -> None:
     """The entry point of the package."""
     streams.open_streams()
+    if sys.argv[1:] and sys.argv[1] in COMMANDS:
+        _load_without_collecting(sys.argv[1])
     try:
         cli(prog_name="broker-trio")
     except SystemExit as ending:

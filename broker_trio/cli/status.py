@@ -1,7 +1,7 @@
 """`broker-trio status`: shows a cluster on one screen, and exits with 0 only if it is healthy."""
 
 from collections.abc import Awaitable, Callable
-from typing import IO, Final, get_args
+from typing import IO, TYPE_CHECKING, Final, get_args
 
 import click
 import msgspec
@@ -9,7 +9,6 @@ import trio
 
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.output import draw, print_result
-from broker_trio.cli.common.status_screen import make_status_screen
 from broker_trio.cli.common.watch import Watch, WatchOptions, show, watch_command
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import STATUS_S_MAX
@@ -20,6 +19,9 @@ from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.status.answer import ClusterStatus, ExpectedServer, StatusGoal, status_to_json
 from broker_trio.ops.status.gather import fetch_status
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 POLL_S: Final = 0.5
 
@@ -98,11 +100,12 @@ def status(
         return latest
 
     if goal is None:
-        show(options, Watch(poll, status_to_json, lambda one, _moved: make_status_screen(one)))
+        show(options, Watch(poll, status_to_json, lambda one, _moved: _make_screen(one)))
     else:
         found = run(target, lambda cluster: _wait_for(cluster, poll, goal, within_s))
-        screen = make_status_screen(found)
-        print_result(status_to_json(found), lambda: draw(screen), as_json=options.as_json)
+        print_result(
+            status_to_json(found), lambda: draw(_make_screen(found)), as_json=options.as_json
+        )
     if latest is None or latest.has_reached(goal or "healthy"):  # None after an early Ctrl-C
         return
     if not latest.is_reached:
@@ -110,6 +113,13 @@ def status(
     if goal is not None:
         raise Failure(f"the state {goal!r} was not reached in {within_s:g} s", latest.next_command)
     click.get_current_context().exit(1)  # The screen ends with the verdict and the next command.
+
+
+def _make_screen(found: ClusterStatus) -> "RenderableType":
+    # It imports Rich, which would take a tenth of the time of `status --json`.
+    from broker_trio.cli.common.status_screen import make_status_screen  # noqa: PLC0415
+
+    return make_status_screen(found)
 
 
 def _read_expected(file: IO[bytes]) -> tuple[ExpectedServer, ...]:

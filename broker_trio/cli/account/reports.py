@@ -5,11 +5,10 @@ mode `permissive` still allows. `connections_watch` is the query of `client list
 `client list --plaintext`.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 import msgspec
-from rich.console import RenderableType
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
 from broker_trio.cli.common.output import Column, make_table, print_result, print_table
@@ -19,6 +18,9 @@ from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms
 from broker_trio.ops.views.accounts import merge_denials, problems_of, reports_of
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 
 @click.command()
@@ -79,7 +81,7 @@ def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
         ]
         return {"connections": connections, "problems": problems_of(asked)}
 
-    def table(tree: dict[str, Any], _moved: Moved) -> RenderableType:
+    def table(tree: dict[str, Any], _moved: Moved) -> "RenderableType":
         keys = ("address", "user", "client_id", "program")
         rows = [[one[key] for key in keys] for one in tree["connections"]]
         columns = (Column("address", "whole"), "account", "client id", Column("at", "whole"))

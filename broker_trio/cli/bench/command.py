@@ -42,7 +42,8 @@ from broker_trio.cli.common.progress import moving_line
 from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.errors import ClientError
 from broker_trio.model.parse.quantities import Quantity
-from broker_trio.ops.connection.run import ClusterTarget, run_connected
+from broker_trio.ops.connection.application_client import run_connected
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.runtime.ambient import fresh_entropy
 

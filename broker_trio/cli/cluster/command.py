@@ -1,10 +1,8 @@
 """`broker-trio cluster`: lists brokers and nameservers, changes settings, drains brokers."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
-from rich.console import RenderableType
-from rich.text import Text
 
 from broker_trio.cli.cluster.config import config
 from broker_trio.cli.cluster.drain import drain, undrain
@@ -28,6 +26,9 @@ from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import now_ms, one_line, span_text
 from broker_trio.ops.views.cluster import brokers_of, nameservers_of, topics_text
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 DISK_WARN = 0.75
 DISK_FAIL = 0.9
@@ -62,7 +63,7 @@ def put_numbers(rows: list[dict[str, Any]]) -> dict[str, float]:
     return {row["address"]: row["stored"] for row in rows if "stored" in row}
 
 
-def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> RenderableType:
+def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
     """Draw a row for each replica. The columns for clusters and remarks appear only if needed."""
     now = now_ms()
     several = len({row["cluster"] for row in rows}) > 1
@@ -160,7 +161,9 @@ def info(*, broker: str, show_all: bool, options: WatchOptions) -> None:
     everything with --all or --json.
     """
 
-    def text(found: dict[str, str], _moved: Moved) -> RenderableType:
+    def text(found: dict[str, str], _moved: Moved) -> "RenderableType":
+        from rich.text import Text  # noqa: PLC0415 -- --json starts faster without Rich
+
         lines = fact_lines(in_short(found))
         if show_all:
             lines = [one_line(f"{key} = {value}") for key, value in sorted(found.items())]

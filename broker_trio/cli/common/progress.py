@@ -4,29 +4,33 @@ with moving_line() as line:
     line.show("00:12  2,417 attempts …")     replaces the previous text; only on a terminal
     line.say("acknowledged again")           prints a permanent line above it; also in a pipe
 
-stdout stays free for the command's result.
+stdout stays free for the command's result. Rich is imported only on a terminal, since that takes a
+tenth of a command's start.
 """
 
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from time import monotonic
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 import click
-from rich.console import Console
-from rich.live import Live
-from rich.text import Text
+
+if TYPE_CHECKING:
+    from rich.live import Live
+    from rich.text import Text
 
 REDRAW_S: Final = 0.2
 LOGGED_S: Final = 30.0
 
 
-def cut_line(text: str, width: int) -> Text:
+def cut_line(text: str, width: int) -> "Text":
     """One line that leaves room for the `^C` that a terminal prints behind it.
 
     Otherwise the `^C` would begin another line, and the next rewrite would leave the old one.
     """
+    from rich.text import Text  # noqa: PLC0415
+
     line = Text(text, no_wrap=True)
     line.truncate(width - len("^C"), overflow="ellipsis")
     return line
@@ -36,7 +40,7 @@ def cut_line(text: str, width: int) -> Text:
 class MovingLine:
     """Made by `moving_line`; begins with the first `show`. Without a `live` only `say` prints."""
 
-    def __init__(self, live: Live | None) -> None:
+    def __init__(self, live: "Live | None") -> None:
         self._live = live
 
     def show(self, text: str) -> None:
@@ -79,6 +83,9 @@ def moving_line() -> Iterator[MovingLine]:
     if not sys.stderr.isatty():
         yield MovingLine(None)
         return
+    from rich.console import Console  # noqa: PLC0415
+    from rich.live import Live  # noqa: PLC0415
+
     screen = Console(stderr=True)
     if screen.is_dumb_terminal:
         yield MovingLine(None)

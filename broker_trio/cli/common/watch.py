@@ -6,6 +6,8 @@
 
 An error is printed instead of the table, and the next poll is tried, so that a broker that restarts
 is seen coming back. Only an error of the first poll ends the command; Ctrl-C is its normal end.
+
+Rich is imported only to draw, which spares a command with --json a tenth of its start.
 """
 
 import functools
@@ -13,13 +15,10 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar, cast, final
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast, final
 
 import click
 import trio
-from rich.console import Group, RenderableType
-from rich.live import Live
-from rich.text import Text
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.amounts import Amount
@@ -27,13 +26,22 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.omissions import describe_omissions, with_omissions
 from broker_trio.cli.common.output import console, draw, print_json, print_result
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.partial import Omission, allow_partial, report, report_problems
+from broker_trio.client.admin.partial import (
+    Omission,
+    Omissions,
+    allow_partial,
+    report,
+    report_problems,
+)
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import escape_controls
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -176,13 +184,19 @@ async def _repeat_view(
                 if options.as_json:
                     screen.show(with_omissions(watch.to_json(value)))
                 else:
-                    lines = [Text(line, style="red") for line in describe_omissions(omissions)]
-                    screen.show(Group(watch.as_table(value, moved), *lines))
+                    screen.show(_add_warnings(watch.as_table(value, moved), omissions))
         lacking[:] = omissions
         polls += 1
         if polls == options.times:
             return
         await trio.sleep_until(began + every_s)
+
+
+def _add_warnings(table: "RenderableType", omissions: Omissions) -> "RenderableType":
+    from rich.console import Group  # noqa: PLC0415
+    from rich.text import Text  # noqa: PLC0415
+
+    return Group(table, *(Text(line, style="red") for line in describe_omissions(omissions)))
 
 
 @final
@@ -214,6 +228,8 @@ class WatchScreen:
     """One table, redrawn in place on a terminal."""
 
     def __init__(self) -> None:
+        from rich.live import Live  # noqa: PLC0415
+
         self._live = Live(console=console(), auto_refresh=False, vertical_overflow="crop")
 
     def __enter__(self) -> "WatchScreen":
@@ -227,5 +243,7 @@ class WatchScreen:
         self._live.update(value, refresh=True)
 
     def failed(self, text: str, *, as_json: bool) -> None:
+        from rich.text import Text  # noqa: PLC0415
+
         del as_json
         self._live.update(Text(f"error: {escape_controls(text)}", style="red"), refresh=True)

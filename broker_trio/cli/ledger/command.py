@@ -29,7 +29,8 @@ from broker_trio.client.connect import Client
 from broker_trio.model.names import LEDGER_GROUP
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.connection.advice import nameserver_option
-from broker_trio.ops.connection.run import ClusterTarget, run_connected
+from broker_trio.ops.connection.application_client import run_connected
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.ledger.read import LedgerReader
 from broker_trio.ops.ledger.through_client import open_reader, open_writer, options_of

@@ -16,7 +16,6 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from broker_trio.cli.doctor.local_servers import endpoint_of, readiness
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.progress import WorkProgress
 from broker_trio.ops.connection import default_nameservers as here
@@ -61,6 +60,9 @@ def _find_silent_local_replicas(view: PairView, target: ClusterTarget) -> list[P
 
 async def _fetch_work(path: Path) -> tuple[WorkProgress, ...]:
     """Read a local broker's work from /readyz, or return nothing if that fails."""
+    # It imports most of `doctor`, which would take a fifth of the time of each `pair status`.
+    from broker_trio.cli.doctor.local_servers import endpoint_of, readiness  # noqa: PLC0415
+
     endpoint = endpoint_of(path)
     with trio.move_on_after(READINESS_S), suppress(msgspec.DecodeError):
         if endpoint.address and (response := await readiness(endpoint)):

@@ -45,7 +45,8 @@ from broker_trio.model.lite import check_lite_topic
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.actions.send import receipt_text, receipt_to_json
 from broker_trio.ops.connection.advice import failure_of, no_broker
-from broker_trio.ops.connection.run import ClusterTarget, client_of, run
+from broker_trio.ops.connection.application_client import client_of
+from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown
 from broker_trio.ops.text import now_ms, time_text
 

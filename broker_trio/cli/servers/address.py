@@ -15,7 +15,6 @@ from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.cli.common import streams
 from broker_trio.cli.servers.command import (
     config_option,
-    import_structlog_alone,
     load_config,
     log_to_stderr,
 )
@@ -24,6 +23,7 @@ from broker_trio.ops.errors import Failure
 from broker_trio.runtime.addresses.floating import FloatingAddress
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.network import RealNetwork
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 
 GRACE_S: Final = 5.0
 

@@ -20,7 +20,6 @@ from broker_trio.cli.servers.command import (
     check_option,
     example_option,
     follow_file,
-    import_structlog_alone,
     load_config,
     log_to_stderr,
     run,
@@ -34,6 +33,7 @@ from broker_trio.ops.errors import Failure
 from broker_trio.proxy import has_client_packages
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.network import RealNetwork, check_local
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 
 GRACE_S: Final = 5.0
 

@@ -23,8 +23,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import click
 import msgspec
@@ -42,6 +41,7 @@ from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.runtime.host import raise_open_files, read_file
 from broker_trio.runtime.network import RealNetwork
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 
 if TYPE_CHECKING:
     from structlog.types import EventDict
@@ -257,22 +257,6 @@ def remove_all(directories: list[Path]) -> None:
     for each in directories:
         with suppress(OSError):
             each.rmdir()
-
-
-def import_structlog_alone() -> None:
-    """Import structlog without Rich, which only a renderer needs that we do not use.
-
-    That saves 0.2 s of each start and 4 MB of each process.
-    """
-    if "structlog" in sys.modules or "rich" in sys.modules:
-        return
-    sys.modules["rich"] = cast(
-        "ModuleType", None
-    )  # an import of it fails, and structlog expects that
-    try:
-        import structlog  # noqa: F401, PLC0415
-    finally:
-        del sys.modules["rich"]
 
 
 class ServerApp(Protocol):

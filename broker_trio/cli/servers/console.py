@@ -19,7 +19,6 @@ from broker_trio.cli.servers.command import (
     check_option,
     example_option,
     follow_file,
-    import_structlog_alone,
     load_config,
     log_to_stderr,
 )
@@ -31,6 +30,7 @@ from broker_trio.ops.user_directories import user_directory
 from broker_trio.runtime.host import release_large_blocks_at_once
 from broker_trio.runtime.network import check_local
 from broker_trio.runtime.notify import Notifier
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 
 if TYPE_CHECKING:
     from broker_trio.remoting.client import Connect

@@ -13,12 +13,12 @@ from broker_trio.cli.common import streams
 from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.servers.command import (
     config_option,
-    import_structlog_alone,
     load_config,
     log_to_stderr,
 )
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.errors import Failure
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 
 GRACE_S: Final = 5.0
 

@@ -15,7 +15,6 @@ from broker_trio.cli.servers.command import (
     config_option,
     example_option,
     follow_file,
-    import_structlog_alone,
     load_config,
     log_to_stderr,
     run,
@@ -28,6 +27,7 @@ from broker_trio.proxy.config import ProxyConfig, check
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.host import raise_open_files
 from broker_trio.runtime.network import RealNetwork, TcpListener
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 
 if TYPE_CHECKING:
     from broker_trio.runtime.config_file import ConfigFile

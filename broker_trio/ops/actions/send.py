@@ -3,7 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from broker_trio.ops.connection.run import ClusterTarget, client_of
+from broker_trio.ops.connection.application_client import client_of
+from broker_trio.ops.connection.run import ClusterTarget
 
 if TYPE_CHECKING:
     from broker_trio.client.produce.receipt import Receipt

@@ -32,6 +32,7 @@ from broker_trio.ops.errors import Failure
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import ByteStream, Connect
 from broker_trio.runtime.network import RealNetwork
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +136,8 @@ def sections_of(tree: dict[str, Any]) -> tuple[AuthSection, TlsSection]:
 
 def connect_as_server(tls: TlsSection, *, tls_only: bool = False) -> Connect:
     """Connects as a server with these settings does. Raises `ConfigError`."""
-    # Servers import this module before `import_structlog_alone`, and structlog would load Rich.
+    # Only a host with TLS needs structlog, which is slow to import.
+    import_structlog_alone()
     import structlog  # noqa: PLC0415
 
     from broker_trio.remoting.tls.network import TlsNetwork  # noqa: PLC0415

@@ -1,8 +1,6 @@
 """Runs a coroutine on a cluster, in a Trio loop of its own, and raises what went wrong.
 
-    run(target, work)                      an admin client, for queries and changes
-    run_connected(target, work, options)   a client as applications use it, to send and consume
-
+`run(target, work)` gives the work an admin client, for queries and changes.
 An error of the client becomes the `Failure` that a command ends with: see advice.py.
 """
 
@@ -14,9 +12,7 @@ import trio
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup
-from broker_trio.client.connect import Client, connect
-from broker_trio.client.errors import AccessRefused, ClientError, NoRoute, TlsRefused
-from broker_trio.client.options import OptionNames
+from broker_trio.client.errors import NoRoute, TlsRefused
 from broker_trio.client.routes.calls import Calls, warn_of_one_copy
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.client.routes.sent_changes import SentChanges
@@ -37,7 +33,6 @@ from broker_trio.remoting.client import RemotingClient, Unreachable
 
 T = TypeVar("T")
 
-ADMITTED_S: Final = 2.0  # a refusal of an account takes one second
 START_TIMEOUTS: Final = 3  # `up` starts a nameserver, then brokers, and then these choose a master
 START_POLL_S: Final = 0.1
 
@@ -132,77 +127,3 @@ def run_loop(main: Callable[[], Awaitable[T]]) -> T:
     In the middle of a decode, cbor2 would print the KeyboardInterrupt and continue.
     """
     return trio.run(main, restrict_keyboard_interrupt_to_checkpoints=True)
-
-
-def client_of(
-    target: ClusterTarget,
-    group: str,
-    *,
-    send_timeout_s: float | None = None,
-    attempts_max: int = 3,
-    resend_unknown: bool = False,
-) -> Client:
-    """A client of the cluster whose sends succeed only with the broker's durability.
-
-    It repeats a send that was stored without it, and by default none that got no response.
-    """
-    return connect(
-        target.nameservers,
-        group=group,
-        call_timeout_s=target.timeout_s,
-        nameserver_timeout_s=target.timeout_s,
-        send_timeout_s=target.timeout_s if send_timeout_s is None else send_timeout_s,
-        send_attempts_max=attempts_max,
-        resend_unknown=resend_unknown,
-        resend_incomplete=True,
-        connect=target.connecting,
-        user=target.identity.user,
-        secret=target.identity.secret,
-        secret_file=target.identity.secret_file,
-    )
-
-
-def run_connected(
-    target: ClusterTarget,
-    work: "Callable[[Client], Awaitable[T]]",
-    options: OptionNames,
-    *,
-    sends: bool = False,
-) -> T:
-    """Run a coroutine with a client of the cluster. Raises `Failure`.
-
-    Set `sends` if the work sends messages, so that a missing route is explained for a producer.
-    """
-    options = {**options, **target.identity.account, "connect": target.connecting}
-
-    async def main() -> T:
-        async with connect(target.nameservers, **options) as mq:
-            await check_admitted(mq)
-            try:
-                return await work(mq)
-            except (NoRoute, BaseExceptionGroup) as error:
-                # If a topic has no route, ask the nameservers why while the client is still open.
-                # All other errors are translated below.
-                sole = sole_error(error) if isinstance(error, BaseExceptionGroup) else error
-                if not isinstance(sole, NoRoute) or not sole.topic:
-                    raise
-                cluster = Cluster(mq.session.calls, mq.session.nameservers)
-                raise await no_route(cluster, sole.topic, target, changes=sends) from error
-
-    try:
-        return run_loop(main)
-    except (BaseExceptionGroup, ClientError) as error:
-        sole = sole_error(error) if isinstance(error, BaseExceptionGroup) else error
-        if isinstance(sole, OSError):
-            raise Failure(f"{sole.filename or 'a file'}: {sole.strerror}") from error
-        raise failure_of(sole, target, changes=False) from error
-
-
-async def check_admitted(mq: Client) -> None:
-    """Fail early if the account or TLS is refused, which a load would count as failed sends."""
-    try:
-        with trio.move_on_after(ADMITTED_S):
-            await mq.session.nameservers.cluster_info()
-    except ClientError as error:  # the work itself waits for an unreachable cluster
-        if isinstance(error, AccessRefused | TlsRefused):
-            raise

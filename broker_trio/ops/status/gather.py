@@ -28,7 +28,6 @@ from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.target import ClusterTarget
 from broker_trio.ops.diagnosis.diagnose import diagnose_worst
 from broker_trio.ops.diagnosis.facts import OBSERVE_S
-from broker_trio.ops.status.alerts import AlertsUnread, fetch_alerts
 from broker_trio.ops.status.answer import ClusterStatus, ExpectedServer, FiringAlert, GroupStatus
 from broker_trio.ops.status.judge import judge_status
 from broker_trio.ops.status.observation import BrokerReply, NameserverReply, Observation
@@ -61,6 +60,9 @@ async def fetch_status(
     unobserved: dict[str, str] = {}
 
     async def ask_alertmanager() -> None:
+        # It imports urllib, which would lengthen each start of `status`.
+        from broker_trio.ops.status.alerts import AlertsUnread, fetch_alerts  # noqa: PLC0415
+
         nonlocal alerts
         try:
             alerts = await fetch_alerts(alertmanager, cluster.calls.timeout_s)

@@ -28,7 +28,8 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.actions.runs import report_run
-from broker_trio.ops.connection.run import ClusterTarget, run_connected
+from broker_trio.ops.connection.application_client import run_connected
+from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.connection.run import run as run_cluster
 from broker_trio.ops.drill.catalogue import TOPIC, Drill
 from broker_trio.ops.drill.conductor.sequence import HEALTHY_S, Conductor

@@ -261,7 +261,7 @@ def test_a_role_does_not_import_rich() -> None:
     """structlog would take it along: 0.2 s of each start and 4 MB of each process."""
     program = """
 import sys
-from broker_trio.cli.servers.command import import_structlog_alone
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 import_structlog_alone()
 import broker_trio.broker.app, broker_trio.namesrv.app
 assert "structlog" in sys.modules and "rich" not in sys.modules
