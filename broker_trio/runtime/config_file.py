@@ -81,7 +81,7 @@ class FileReport(msgspec.Struct, frozen=True, kw_only=True):
     waiting: str = ""  # why the file is unusable, or why one of its lists is not in force
 
 
-class _Reading(NamedTuple, Generic[S]):
+class _FileVersion(NamedTuple, Generic[S]):
     """One version of the file. Without `config`, `problem` says why it is unusable."""
 
     sha256: str = ""
@@ -107,7 +107,7 @@ class FileFollower(Generic[S]):
         self._lists = {"nameservers": nameservers}
         if peers is not None:
             self._lists["peers"] = peers
-        self._reading: _Reading[S] = _Reading()
+        self._reading: _FileVersion[S] = _FileVersion()
         self._last_settled = None if file is None else file.started
         self._declined: dict[str, tuple[Addresses, str]] = {}  # by list: the offer and the reason
 
@@ -129,7 +129,7 @@ class FileFollower(Generic[S]):
             waiting=reading.problem or "; ".join(self._explain_waits(reading)),
         )
 
-    def _explain_waits(self, reading: _Reading[S]) -> list[str]:
+    def _explain_waits(self, reading: _FileVersion[S]) -> list[str]:
         reasons = []
         for name, wanted in self._find_new_lists(reading).items():
             offered, reason = self._declined.get(name, (None, ""))
@@ -138,7 +138,7 @@ class FileFollower(Generic[S]):
             reasons.append(f"the file's list of {name} is not in force: {reason}")
         return reasons
 
-    def _find_new_lists(self, reading: _Reading[S]) -> dict[str, Addresses]:
+    def _find_new_lists(self, reading: _FileVersion[S]) -> dict[str, Addresses]:
         if reading.config is None:
             return {}
         in_file = {name: one.in_file(reading.config) for name, one in self._lists.items()}
@@ -155,7 +155,7 @@ class FileFollower(Generic[S]):
                 self._last_settled = polled.config
                 await self._offer(polled)
 
-    async def _offer(self, reading: _Reading[S]) -> None:
+    async def _offer(self, reading: _FileVersion[S]) -> None:
         declined = {}
         for name, wanted in self._find_new_lists(reading).items():
             taking = self._lists[name].take(wanted)
@@ -168,7 +168,7 @@ class FileFollower(Generic[S]):
                 log.info("settings.list_waits", list=name, addresses=";".join(wanted), why=reason)
         self._declined = declined
 
-    def _read(self) -> _Reading[S]:
+    def _read(self) -> _FileVersion[S]:
         """Read the file, and decode it if its bytes have changed."""
         if self.file is None:
             return self._reading
@@ -178,21 +178,23 @@ class FileFollower(Generic[S]):
             problem = f"the file cannot be read: {error.strerror}"
             if problem != self._reading.problem:
                 log.warning("settings.file_unusable", problem=str(error))
-            self._reading = _Reading(problem=problem)
+            self._reading = _FileVersion(problem=problem)
             return self._reading
         sha256 = hashlib.sha256(data).hexdigest()
         if sha256 != self._reading.sha256:
             self._reading = self._decode(self.file, data, sha256)
         return self._reading
 
-    def _decode(self, file: ConfigFile[S], data: bytes, sha256: str) -> _Reading[S]:
+    def _decode(self, file: ConfigFile[S], data: bytes, sha256: str) -> _FileVersion[S]:
         try:
             text = decode_text(data)
             config = file.load(text)
         except (ConfigError, ValueError) as error:
             # The error quotes values and paths, so only the log has it.
             log.warning("settings.file_unusable", problem=str(error))
-            return _Reading(sha256, problem="the file has a mistake, which the server's log names")
+            return _FileVersion(
+                sha256, problem="the file has a mistake, which the server's log names"
+            )
         pending = tuple(list_restart_keys(file.started, config))
         tree = read_toml(text)
         for key in list_differences(self._last_settled, config):
@@ -201,8 +203,8 @@ class FileFollower(Generic[S]):
                     f"the file may be half-written: it ends without {key}; set that, even if empty"
                 )
                 log.warning("settings.file_unusable", problem=problem)
-                return _Reading(sha256, problem=problem, pending_restart=pending)
-        return _Reading(sha256, config, pending_restart=pending)
+                return _FileVersion(sha256, problem=problem, pending_restart=pending)
+        return _FileVersion(sha256, config, pending_restart=pending)
 
 
 def _may_be_cut_off(tree: Mapping[str, Any], key: str) -> bool:
