@@ -1,7 +1,8 @@
 """Lists the gRPC proxies that send heartbeats, for `doctor`, the console and drills.
 
 Routes do not depend on this list. A proxy that shuts down cleanly is removed at once. One whose
-heartbeats just stop stays listed for an hour, so that operators can see that it is missing.
+heartbeats just stop stays listed for an hour, so that operators can see that it is missing, or
+until `cluster forget-proxy` removes it.
 """
 
 from typing import Any, Final, final

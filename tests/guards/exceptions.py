@@ -51,6 +51,7 @@ LOSES_NOTHING = {
         """bench capacity, bench consume, bench e2e, bench produce, backup check, backup drill,
         backup step, backup.yml, capacity.yml, restore_drill.yml""",
     ),
+    "cluster forget-proxy": "it changes a list on which no route or message depends",
     **_each("it touches no cluster", "init, bundle, record-run"),
     **_each(
         "it installs or restarts programs, and leaves stores and their settings alone",

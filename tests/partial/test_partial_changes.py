@@ -1,4 +1,4 @@
-"""A change of a topic or group that leaves a pair out names it, and is no success."""
+"""A change that leaves a pair or a nameserver out names it, and is no success."""
 
 from collections.abc import Iterator
 
@@ -7,6 +7,7 @@ import pytest
 from broker_trio.client.admin.problems import DoneInPart
 from tests.guards.stage import MASTER, SINGLE, SLAVE, Stage, kill, open_stage
 from tests.guards.ways import OnStage
+from tests.unit.cli.listed_proxies import DEAD, OTHER, open_with_dead_proxies
 from tests.unit.client.admin.cluster import Running
 from tests.unit.playbooks.modules import run
 
@@ -99,3 +100,14 @@ def test_drained_pair_fails_no_change(tmp_path_factory: pytest.TempPathFactory) 
         for kind in ("topic", "group"):
             expected = f"{MASTER}:72" if kind == "topic" else MASTER
             stage.run(kind, "apply", "-", "--expect", expected, stdin='[{"name": "listed"}]')
+
+
+def test_proxy_is_not_called_forgotten_everywhere_while_a_nameserver_is_down() -> None:
+    with open_with_dead_proxies() as cluster:
+        cluster.do(lambda running: running.rocketmq.kill_nameserver(1))
+        for forgotten in ([DEAD], []):
+            found = cluster.json("cluster", "forget-proxy", DEAD, code=1)
+            assert found["forgotten"] == forgotten
+            missed = [one["subject"] for one in found["incomplete"]]
+            assert missed == cluster.nameservers.split(";")[1:]
+        assert cluster.list_proxies((0,)) == [[OTHER]]

@@ -6,6 +6,7 @@ import click
 
 from broker_trio.cli.cluster.config import config
 from broker_trio.cli.cluster.drain import drain, undrain
+from broker_trio.cli.cluster.forget_proxy import forget_proxy
 from broker_trio.cli.cluster.free import free
 from broker_trio.cli.cluster.holdings import holdings
 from broker_trio.cli.cluster.pending import pending
@@ -41,6 +42,7 @@ def cluster() -> None:
 
 cluster.add_command(config)
 cluster.add_command(drain)
+cluster.add_command(forget_proxy)
 cluster.add_command(free)
 cluster.add_command(holdings)
 cluster.add_command(pending)

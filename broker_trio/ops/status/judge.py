@@ -62,7 +62,7 @@ def judge_status(
     is_reached = any(not one.error for one in seen.nameservers)
     topics = _list_unread_topics(seen)
     others = [
-        *_judge_servers(servers),
+        *_judge_servers(servers, expected, complete),
         *_judge_presence(is_reached=is_reached, has_brokers=bool(pairs)),
         *_judge_applications(seen, topics),
         *_judge_gaps(seen, is_passing=any(one.level == "wait" for one in concerns)),
@@ -124,7 +124,23 @@ def _advise_on_absent(
     return Concern(level="act", kind="pair", subject=name, text=text, command=advice)
 
 
-def _judge_servers(servers: Sequence[ServerStatus]) -> Iterator[Concern]:
+def _advise_on_server(
+    server: ServerStatus, expected: Sequence[ExpectedServer], complete: Callable[[str], str]
+) -> str:
+    if server.is_up:
+        return DOCTOR
+    advice = _examine_host(server)
+    if server.kind == "proxy" and all(one.address != server.address for one in expected):
+        forget = complete(command("cluster", "forget-proxy", server.address))
+        advice += f"; or, if it is gone for good: {forget}"
+    return advice
+
+
+def _judge_servers(
+    servers: Sequence[ServerStatus],
+    expected: Sequence[ExpectedServer],
+    complete: Callable[[str], str],
+) -> Iterator[Concern]:
     for one in servers:
         if one.problem:
             yield Concern(
@@ -132,7 +148,7 @@ def _judge_servers(servers: Sequence[ServerStatus]) -> Iterator[Concern]:
                 kind=one.kind,
                 subject=one.address if one.kind == "nameserver" else one.name,
                 text=f"{locate(one)} {one.problem}",
-                command=DOCTOR if one.is_up else _examine_host(one),
+                command=_advise_on_server(one, expected, complete),
             )
     if not all(one.is_up for one in servers):
         yield Concern(level="note", kind="host", subject="all", text=IF_HOST_LOST)

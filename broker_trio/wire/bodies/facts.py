@@ -11,6 +11,7 @@ import msgspec
 from broker_trio.model.settings.attributes import IgnoredAttribute
 
 PROXY_HEARTBEAT_S: Final = 5.0
+PROXY_SILENT_S: Final = 3 * PROXY_HEARTBEAT_S
 STORE_TIME_AHEAD_MS: Final = 5_000  # A clock that is corrected by less does no harm.
 BUSY_RATIO: Final = 0.5
 SATURATED_RATIO: Final = 0.9
@@ -39,7 +40,7 @@ class ProxyView(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def is_silent(self) -> bool:
-        return self.silent_ms > 3_000 * PROXY_HEARTBEAT_S
+        return self.silent_ms > 1_000 * PROXY_SILENT_S
 
 
 class BrokerLoad(msgspec.Struct, frozen=True, rename="camel"):
