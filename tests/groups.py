@@ -124,7 +124,7 @@ GROUPS: Final = (
     Group("fast-3.14-newest", 170, OTHER_PYTHON, kind=Kind.README, python="3.14", is_pinned=False),
     Group("sim", 80, NATIVE, kind=Kind.FIXED_SEEDS),
     Group("sim-fresh", 300, NATIVE, kind=Kind.FRESH_SEEDS),
-    Group("regressions", 50, NATIVE,
+    Group("regressions", 60, NATIVE,
           (*_files("sim/mixed", "mixed_found mixed_changes"),
            *_files("sim/failover", "failover_found cuts"), *LOSS_TESTS), workers=2),
     Group("install", 50, CONDA, _files("install", "pythons")),

@@ -289,7 +289,7 @@ CAUSES: Final[dict[Cause, tuple[AutomaticActionKind, str]]] = {
     "slave_gone": ("degrade", "a send waited for a replica that was down"),
     "slave_stalled": ("degrade", "a send waited for a slave that responded but replicated nothing"),
     "slave_stopped": ("degrade", "a send waited for a slave that had been stopped"),
-    "slave_replaced": ("replace", "the slave had failed or was stopping"),
+    "slave_replaced": ("replace", "the slave had failed, was stopping or could not have taken over"),
     "slave_in_sync": ("restore", "the slave had caught up"),
     "unfinished_order": ("renew", "an interrupted failover command kept the peer from replicating"),
 }
@@ -439,6 +439,7 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     is_forwarding: bool = msgspec.field(default=False, name="passing")
     actions: tuple[AutomaticAction, ...] = msgspec.field(default=(), name="orders")
     fitness: Fitness = Fitness.UNKNOWN
+    could_serve: bool = False  # if it were in sync, which is all that a learner's `fitness` denies
     is_cut_off: bool = False  # the network would keep it from going on without the other replica
     unanswered: dict[str, str] = {}  # why its peer or a nameserver has not responded for seconds
 

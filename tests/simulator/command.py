@@ -94,14 +94,14 @@ def sim(
 
     SCENARIO is a name, or module:function. Without it, the command lists the scenarios. Virtual
     hours take seconds, and nothing on this machine is touched. `cuts` checks automatic failover on
-    every cut of the network, which takes about an hour on two cores; --seeds makes it a sample.
+    every cut of a pair's network, and on as many of three replicas. That takes hours; --seeds makes
+    it a sample.
     """
     if scenario is None:
         show_scenarios(as_json=as_json)
         return
     streams.end_with_reader()
     if scenario == "cuts":
-        scenario = "pair_auto_cuts"
         seeds = seeds or len(CASES)
     if seeds is not None:
         all_seeds = range(seed, seed + seeds)

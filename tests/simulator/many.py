@@ -85,6 +85,8 @@ def names_for(scenario: str) -> list[str]:
         return list(SCENARIOS)
     if scenario == "pairs":
         return [name for name in SCENARIOS if name.startswith("pair_")]
+    if scenario == "cuts":
+        return ["pair_auto_cuts", "three_cuts"]
     if scenario not in SCENARIOS:
         names = ", ".join(["all", "pairs", "cuts", *SCENARIOS])
         raise click.BadParameter(

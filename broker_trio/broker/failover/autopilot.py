@@ -158,25 +158,31 @@ class Autopilot:
         self._changed_at = now
         self._members = replica.members
         self._stepped_in_at = NEVER
+        self._awaited_learner: MemberStatus | None = None  # the one for which the slave was dropped
         self._master_seen_at = now
         self._polled_at = now
         self._awake_since = now  # since when this process has run without a stall, and listened
         self._not_outranked_at = now
         self._not_ahead_at = now
         self._not_behind_at = now
+        self._no_better_learner_at = now
         self._pause_changed_at = NEVER
         self._reported = {address: Reported() for address in replica.settings.peers.addresses}
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
         self._logged_network = Fitness.ABLE
         self.proposed: ProposedAction | None = None
-        proposed = self._machine.state.proposed
-        if proposed is not None and not proposed.forced:  # T6; only a person accepts a loss
-            replica.announces_proposal = True
-            if rules.is_failover(self._machine.state) and not proposed.is_switchover:
-                self.proposed = ProposedAction(proposed.epoch, "takeover", None)
+        self._resume_proposal()
         replica.on_change.append(self._note_role_change)
         replica.settings.peers.on_change.append(self._follow_peers)
+
+    def _resume_proposal(self) -> None:
+        """T6: go on with a proposal from before the restart. Only a person accepts a loss."""
+        proposed = self._machine.state.proposed
+        if proposed is not None and not proposed.forced:
+            self._replica.announces_proposal = True
+            if rules.is_failover(self._machine.state) and not proposed.is_switchover:
+                self.proposed = ProposedAction(proposed.epoch, "takeover", None)
 
     @property
     def _settings(self) -> FailoverSettings:
@@ -282,6 +288,8 @@ class Autopilot:
         self._changed_at = now
         if self._settings.learners_step_in and len(self._replica.members) > len(self._members):
             self._stepped_in_at = now
+            self._awaited_learner = None
+        self._no_better_learner_at = now
         self._members = self._replica.members
         self._slave.begin(now)
         self._replication.followers.begin(now)  # else sends right after a restore are refused
@@ -322,17 +330,25 @@ class Autopilot:
         self._replication.markers.may_be_replaced = not situation.is_confirmed
         if self._is_withheld and self.may_announce():  # A proposal that was held back may go out.
             self._replica.wake()
+        is_overdue = situation.state.proposed is None and situation.epoch_s >= rules.ATTACH_S
+        if self._awaited_learner is not None and is_overdue:
+            self._awaited_learner = None  # Sends wait, so now any second copy will do.
+            self._replica.wake()
         return situation
 
     def _update_comparison(self, situation: Situation, now: float) -> Situation:
-        """T3: measure for how long this replica has been ahead of its rivals, or behind one."""
+        """T3, T13: measure for how long one replica has been better off than another."""
         is_unsure = self._awake_since == now  # It is starting or stopping, or has just stalled.
         if is_unsure or self._machine.is_master or not rules.is_ahead(situation):
             self._not_ahead_at = now
         if is_unsure or not rules.is_behind(situation):
             self._not_behind_at = now
+        if is_unsure or not rules.has_better_learner(situation):
+            self._no_better_learner_at = now
         return situation._replace(
-            ahead_s=now - self._not_ahead_at, behind_s=now - self._not_behind_at
+            ahead_s=now - self._not_ahead_at,
+            behind_s=now - self._not_behind_at,
+            better_learner_s=now - self._no_better_learner_at,
         )
 
     def _log_cut(self, network: Fitness) -> None:
@@ -350,6 +366,7 @@ class Autopilot:
             return True
         if situation.leads:
             is_replaced = situation.is_slave_stopping and rules.has_learner_ready(situation)
+            is_replaced = is_replaced or rules.has_better_learner(situation)
             is_leaving = is_replaced or situation.slave_left is not None
             has_left = is_leaving and situation.state.established.min == 2
             return has_left or self.misses_slave() or situation.outranked_s > 0
@@ -444,6 +461,8 @@ class Autopilot:
             inherited_waits=self._replication.acks.inherited_waits,
             is_slave_stopping=now < self._peer.stopping_until,
             learners=self._list_learners(now),
+            better_learner_s=self._polled_at - self._no_better_learner_at,
+            swaps=self._slave.count_swaps(now),
             epoch_s=now - self._changed_at,
             disk=self._retention.describe_disk(),
             is_slave_in_sync=self._is_slave_in_sync(now),
@@ -493,6 +512,12 @@ class Autopilot:
             await trio.sleep(BEAT_S)
             return
         self.note(intent.kind, intent.cause)
+        if intent.kind == "replace":
+            # Otherwise the slave, if it still runs, could attach first and get its place back.
+            self._awaited_learner = rules.find_able_learner(situation)
+            if not rules.is_slave_leaving(situation):
+                self._slave.note_swap(now)
+                return
         drops_slave = intent.kind in {"degrade", "replace"} and not situation.is_slave_stopping
         has_stalled = drops_slave and rules.name_slave_fault(situation) == "slave_stalled"
         # After a takeover the old master counts as gone, so that the new one can degrade at once.
@@ -611,6 +636,8 @@ class Autopilot:
             return False
         if len(situation.state.current.members) < 2 or is_gone:
             return rules.expects_learner(situation)
+        if rules.has_better_learner(situation):
+            return True
         is_in_sync = self._replication.followers.poll(situation.log_end, now)
         return not (is_in_sync and self._has_partner(situation))
 
@@ -629,6 +656,9 @@ class Autopilot:
 
     def against_restoring(self, follower: Follower) -> str:
         """Return why a slave that has kept up may not become an in-sync member yet, or ""."""
+        awaited = self._awaited_learner
+        if awaited is not None and awaited.replica_id != follower.replica_id:
+            return f"replica {awaited.replica_id} is about to step in"
         for address, replica_id in self._replica.peers.ids.items():
             if replica_id == follower.replica_id:
                 return self._against_restoring_at(address)
@@ -750,6 +780,7 @@ class Autopilot:
             is_forwarding=self._machine.has_switched_over and self._forwarding.is_needed(),
             actions=tuple(self._actions),
             fitness=rules.judge_fitness(situation),
+            could_serve=rules.judge_fitness_in_sync(situation) is Fitness.ABLE,
             is_cut_off=rules.is_cut_off(situation),
             unanswered=self._survey.list_unanswered(now),
         )

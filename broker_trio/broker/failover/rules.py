@@ -15,6 +15,9 @@ needless change of master. They follow from one question, which fitness.py answe
     cannot         can, or lately could       this one yields: it takes no action         T4
     cannot         cannot                     no evidence: only a lost master is replaced T3
 
+With a learner the same question chooses the slave: if that cannot serve and the learner could, they
+swap places (T13).
+
 A replica's *rivals* are the other members of its epoch record. Each `against_…` function returns
 the first obstacle in words for the operator, or "" if there is none.
 
@@ -57,6 +60,7 @@ BARRED_S: Final = 60.0  # the cooldown after a failover, or after a master's try
 RESTART_S: Final = 60.0  # A replica that could serve this recently may be only restarting.
 HANDOVER_MARGIN_S: Final = 2.0  # A master that is cut off gets this long to hand over by itself.
 ATTACH_S: Final = 1.5  # A learner that lacks little gets this long to attach in a new epoch.
+UNABLE: Final = CUT_OFF | {Fitness.FENCED, Fitness.NO_DISK}  # Copying the log cures none of these.
 
 
 class FailoverSettings(NamedTuple):
@@ -111,6 +115,8 @@ class Situation(NamedTuple):
     inherited_waits: bool = False  # so do the last messages of an earlier epoch
     is_slave_stopping: bool = False
     learners: tuple[Learner, ...] = ()  # empty unless learners step in
+    better_learner_s: float = 0.0  # how long `has_better_learner` has been true
+    swaps: int = 0  # how often it has lately replaced a slave for that reason
     epoch_s: float = inf  # the time since its role or its epoch changed
 
     disk: DiskStatus | None = None
@@ -140,6 +146,7 @@ def choose_action(situation: Situation) -> Intent:
         a master below an unfinished higher epoch for `LOST_S`       "renew"
         a replica with a proposal                                    its kind, with an obstacle
         a master that has lost its slave, and has a learner ready    "replace"
+        a master whose slave cannot serve, while a learner could     "replace"
         a master with a disk problem that cannot degrade now         "handover"
         any other master                                             "degrade"
     """
@@ -206,13 +213,17 @@ def against_any_action(situation: Situation) -> str:
 
 def judge_fitness(situation: Situation) -> Fitness:
     """T2: return whether this replica can serve."""
-    state = situation.state
+    if situation.network not in CUT_OFF and _is_stale(situation):
+        return Fitness.STALE
+    return judge_fitness_in_sync(situation)
+
+
+def judge_fitness_in_sync(situation: Situation) -> Fitness:
+    """T2: return whether this replica could serve if it held every acknowledged message."""
     disk = situation.disk
     if situation.network in CUT_OFF:
         return situation.network
-    if _is_stale(situation):
-        return Fitness.STALE
-    if state.fenced:
+    if situation.state.fenced:
         return Fitness.FENCED
     is_full = disk is not None and (disk.send_headroom < 0 or disk.is_exhausted)
     if is_full or situation.disk_silent_s >= situation.settings.after_s:
@@ -588,12 +599,50 @@ def expects_learner(situation: Situation) -> bool:
     return has_learner_ready(situation) or (is_any_near and situation.epoch_s < ATTACH_S)
 
 
+def find_able_learner(situation: Situation) -> MemberStatus | None:
+    """T13: return a learner that is ready, and could serve once it has stepped in."""
+    ready = (one.status for one in list_fit_learners(situation) if one.keeps_up)
+    return next((one for one in ready if one.failover and one.failover.could_serve), None)
+
+
+def has_better_learner(situation: Situation) -> bool:
+    """T13: return whether this master's slave cannot serve, while a learner could.
+
+    A slave that has not judged itself yet gets the benefit of the doubt. One that gives no status
+    does not: if a majority heard it, this master's majority would pass its verdict on.
+    """
+    if not situation.leads or not situation.is_confirmed:
+        return False
+    is_unable = any(
+        one.fitness in UNABLE or (one.fitness is Fitness.UNKNOWN and situation.peer is None)
+        for one in situation.rivals
+    )
+    return is_unable and find_able_learner(situation) is not None
+
+
+def is_slave_leaving(situation: Situation) -> bool:
+    """T13: return whether the slave has stopped copying, or is about to."""
+    return situation.is_slave_stopping or _has_lost_slave(situation)
+
+
+def _is_swap_due(situation: Situation) -> bool:
+    """T13: return whether a learner has been better off than the slave for long enough.
+
+    Each swap delays sends, so it doubles the wait for the next. A stopping master cannot wait,
+    because it needs a slave to hand over to.
+    """
+    if situation.is_stopping:
+        return has_better_learner(situation)
+    wait_s: float = situation.settings.after_s * 2**situation.swaps
+    return situation.better_learner_s >= wait_s
+
+
 def _against_replacing(situation: Situation) -> str:
     """T13: require what a degrade does, but neither a waiting send nor `alone`."""
     established = situation.state.established
     if len(established.members) == 1 or established.min == 1:
         return "it has no synchronous slave"
-    if not situation.is_slave_stopping and not _has_lost_slave(situation):
+    if not is_slave_leaving(situation) and not _is_swap_due(situation):
         return "the slave acknowledges"
     if not situation.is_confirmed:
         return "no majority of the nameservers is in contact with it"

@@ -8,6 +8,7 @@ A slave whose disk hangs again and again would hold up sends for two seconds eac
 relapse doubles the time for which it must keep up before it counts as in sync again.
 """
 
+from collections import deque
 from dataclasses import dataclass
 from typing import Final, final
 
@@ -44,6 +45,7 @@ class SlaveWatch:
         self._silent_s = silent_s
         self._acked_at = now
         self._conduct: dict[int, Conduct] = {}  # by replica id
+        self._swapped_at: deque[float] = deque(maxlen=DOUBLINGS_MAX)
         self.end = -1  # how much of the log the in-sync slave held last; -1 if that is unknown
 
     def begin(self, now: float) -> None:
@@ -99,3 +101,11 @@ class SlaveWatch:
 
     def has_relapsed(self, replica_id: int) -> bool:
         return replica_id in self._conduct and self._conduct[replica_id].relapses > 0
+
+    def note_swap(self, now: float) -> None:
+        """Note that the master drops a slave that keeps up, because a learner is better off."""
+        self._swapped_at.append(now)
+
+    def count_swaps(self, now: float) -> int:
+        """Return how many swaps are recent enough to delay the next."""
+        return sum(now - at < FORGIVEN_S for at in self._swapped_at)

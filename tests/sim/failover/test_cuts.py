@@ -5,6 +5,7 @@ from itertools import permutations, product
 import pytest
 
 from broker_trio.sim.simulate import simulate
+from tests.simulator.cluster.pair import LEARNER
 from tests.simulator.scenarios.catalogue import silence
 from tests.simulator.scenarios.failover import cuts
 from tests.simulator.scenarios.failover.cut_cases import (
@@ -67,4 +68,28 @@ def test_sends_go_on(name, blocking, monkeypatch):
     variation = Variation(outage, has_sends=True, blocking=blocking)
     with silence():
         result = simulate(0, lambda world: cuts.hold(world, cut, variation, held_s=held_s))
+    assert result.value.acked > 0
+
+
+MOST = NAMESERVERS[:2]
+KNOWN_OF_THREE = {
+    "slave from most nameservers": (between(SLAVE, MOST), None),
+    "unreached slave and stopped master": (into(SLAVE, MOST), ReplicaOutage("stop", MASTER)),
+    "unheard slave and killed master": (between(SLAVE, MOST), ReplicaOutage("restart", MASTER)),
+    "slave whose verdict nobody gets": (between(SLAVE, NAMESERVERS) + into(SLAVE, [MASTER]), None),
+    "master that becomes such a slave": (between(MASTER, MOST), None),
+    "slave that stands in again": (between(SLAVE, MOST), ReplicaOutage("restart", LEARNER)),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", KNOWN_OF_THREE)
+def test_the_members_become_two_that_can_serve(name, monkeypatch):
+    """An outage begins 12 s after the cut, and outlasts the promised time."""
+    cut, outage = KNOWN_OF_THREE[name]
+    monkeypatch.setattr(cuts, "BEFORE_OUTAGE_S", (12.0,))
+    monkeypatch.setattr(cuts, "OUTAGE_S", (cuts.PROMISED_S,))
+    variation = Variation(outage, has_sends=True, blocking="drop")
+    with silence():
+        result = simulate(0, lambda world: cuts.hold(world, cut, variation, replicas=3))
     assert result.value.acked > 0

@@ -61,6 +61,31 @@ def test_pair_status_doubts_a_failover_only_if_a_member_is_cut_off():
     play(script)
 
 
+def test_a_cut_that_moves_between_slave_and_learner_swaps_them_ever_more_slowly():
+    async def script(run):
+        before = len(run.pair.watch.records)
+        with three.two_copies(run):
+            for cut, other in [(SLAVE, LEARNER), (LEARNER, SLAVE)] * 3:
+                run.cut(cut, *NAMESERVERS)
+                run.heal(other, *NAMESERVERS)
+                await trio.sleep(10.5)
+        assert len(run.pair.watch.records) - before == 4, "two swaps of two records each"
+
+    play(script)
+
+
+def test_the_dropped_slave_gets_its_place_back_if_the_learner_dies_meanwhile():
+    async def script(run):
+        with three.two_copies(run):
+            run.cut(SLAVE, *NAMESERVERS)
+            await run.proposal(MASTER)
+            await run.kill(LEARNER)
+            await three.members_are(run, MASTER, SLAVE)
+            await run.serves(MASTER)
+
+    play(script)
+
+
 def test_pair_status_names_a_silent_member_by_its_own_id():
     async def script(run):
         await run.kill(SLAVE)

@@ -126,6 +126,10 @@ class FailoverWatch:
         )
         return count >= self._needed
 
+    def are_joined(self, one: str, other: str) -> bool:
+        """Return whether each of two hosts can connect to the other."""
+        return self._connects(one, other) and self._connects(other, one)
+
     def can_serve(self, name: str) -> bool:
         """Return whether this host's replica can serve, in the words of the promise."""
         return self.is_running(name) and self.is_connected(name) and self.may_own(name)
@@ -195,8 +199,7 @@ class FailoverWatch:
         is_well = node.disk.is_well and self.is_running(name) and self._even_at[name] == now
         if machine is not None and machine.is_master and is_well:
             fresh = now + machine.timing.lease_s - RENEWED_S
-            other = pair.other(name)
-            is_joined = self._connects(name, other) and self._connects(other, name)
+            is_joined = self.are_joined(name, pair.other(name))
             leases["slave"] = is_joined and machine.lease_until > fresh
             leases["nameservers"] = is_heard and machine.nameservers_until > fresh
         for source, holds in leases.items():

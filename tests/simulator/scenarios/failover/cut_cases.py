@@ -116,16 +116,27 @@ def list_simple_cuts() -> list[Cut]:
 
 
 def draw_case_of_three(rng: Entropy) -> Case:
-    """Draw one of the 2²⁴ cuts of three replicas. Half are splits of all hosts into two sides."""
+    """Draw one of the 2²⁴ cuts of three replicas.
+
+    A third are splits of all hosts into two sides. Another third cut one or two replicas from most
+    nameservers, and leave replication alone, so that only the choice of members is at stake.
+    """
     replicas = (*BROKERS, LEARNER)
     directions = [
         Direction(*ends)
         for ends in permutations((*replicas, *NAMESERVERS), 2)
         if set(ends) & set(replicas)
     ]
-    if rng.random() < 0.5:
+    kind = rng.choice(("split", "nameservers", "any"))
+    if kind == "split":
         side = rng.sample((*replicas, *NAMESERVERS), rng.randint(1, 3))
         cut = [one for one in directions if (one.source in side) != (one.target in side)]
+    elif kind == "nameservers":
+        cut = []
+        for replica in rng.sample(replicas, rng.randint(1, 2)):
+            missed = tuple(rng.sample(NAMESERVERS, rng.randint(2, 3)))
+            outgoing, incoming = _between(replica, missed)
+            cut += rng.choice((outgoing, incoming, outgoing + incoming))
     else:
         cut = rng.sample(directions, rng.randint(1, len(directions) // 2))
     variation = rng.choice(VARIATIONS)

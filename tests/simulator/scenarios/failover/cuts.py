@@ -7,8 +7,10 @@ left. The promise is that of docs/internals/failover-rules.md, and the seed pick
     healthy pair ─▶ the cut ─▶ perhaps a replica's outage ─▶ 15 s ─▶ sends through each nameserver
                  ─▶ the advice of `pair status` ─▶ nothing acknowledged is missing
 
-The scenario `cuts` runs all cases. Meanwhile `FailoverWatch` objects to any automatic action of
-a replica that cannot serve against one that can.
+With three replicas, the members must then also be two that can serve, wherever there are two.
+
+The command `cuts` runs all cases of a pair, and as many of three replicas. Meanwhile
+`FailoverWatch` objects to any automatic action of a replica that cannot serve against one that can.
 """
 
 from itertools import cycle
@@ -59,7 +61,7 @@ async def pair_auto_cuts(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def three_cuts(world: World, *, plant: Plant = sound) -> PassedRun:
-    """Connections of three replicas are blocked for good: sends succeed, with two copies."""
+    """Connections of three replicas are blocked for good: two that can serve are in sync."""
     case = draw_case_of_three(world.rng("cut"))
     return await hold(world, case.cut, case.vary(world.rng("variation")), plant, replicas=3)
 
@@ -190,6 +192,8 @@ class HeldCut:
                 nursery.start_soon(self._send_until, nameserver, deadline)
         await trio.sleep_until(deadline)
         self._check_master()
+        if len(self._hosts) > 2:
+            self._check_slave()
 
     async def _send_until(self, nameserver: str, deadline: float) -> None:
         problem = "no response"
@@ -207,6 +211,7 @@ class HeldCut:
         """Check that the pair has come to rest: the master stays, and every send succeeds."""
         run = self._run
         changes = run.changes
+        members = self._list_serving_members()
         end = trio.current_time() + seconds
         while trio.current_time() < end:
             await trio.sleep(HELD_S)
@@ -215,6 +220,12 @@ class HeldCut:
                 run.claim(not problem, f"sends via {nameserver} fail again: {problem}")
         if any(map(run.watch.can_serve, self._hosts)):
             run.claim(run.changes == changes, "the master changed after the promised time", "I22")
+        if len(members) == 2:
+            is_same = self._list_serving_members() == members
+            run.claim(is_same, f"{members} did not stay the members", "I22")
+
+    def _list_serving_members(self) -> list[str]:
+        return [name for name in self._run.pair.list_in_sync() if self._run.watch.can_serve(name)]
 
     def _check_master(self) -> None:
         """Check that a master which cannot serve has handed over to a replica that can."""
@@ -222,6 +233,23 @@ class HeldCut:
         able = [name for name in self._hosts if run.watch.can_serve(name)]
         master = run.pair.master_name()
         run.claim(not able or master in able, f"{able} can serve, but the master is {master!r}")
+
+    def _check_slave(self) -> None:
+        """Check that the slave can serve, if any replica could that the master can work with."""
+        watch = self._run.watch
+        members = self._list_serving_members()
+        if not members:
+            return
+        master = members[0]
+        able = [
+            name
+            for name in self._run.pair.list_others(master)
+            if watch.is_running(name)
+            and watch.is_connected(name)
+            and watch.are_joined(master, name)
+        ]
+        text = f"{able} could serve beside {master}, but no slave can"
+        self._run.claim(len(members) == 2 or not able, text, "I59")
 
 
 async def _judge_messages(run: Unattended) -> PassedRun:

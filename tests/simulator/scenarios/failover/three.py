@@ -28,6 +28,7 @@ from tests.simulator.scenarios.failover.run import (
 from tests.simulator.scenarios.failover.walks import walk
 
 TWO_COPIES_S: Final = 5.0  # after any one fault, until sends have two copies again
+REPLACED_S: Final = 8.0  # until a slave that copies, but could not take over, has been replaced
 NEXT_FAILOVER_S: Final = 11.0  # after that, until the cooldown of a failover has ended
 UNDELAYED_S: Final = 0.5  # A send takes less than this in a healthy pair.
 
@@ -110,6 +111,34 @@ async def slave_cut_from_master(run: Unattended) -> None:
     with two_copies(run), no_send_fails(run):
         run.cut(MASTER, SLAVE)
         await members_are(run, MASTER, LEARNER)
+
+
+async def slave_cut_from_nameservers(run: Unattended) -> None:
+    """The slave still copies, but could not take over. The learner can, when the master ends."""
+    with two_copies(run):
+        with no_send_fails(run):
+            run.cut(SLAVE, *run.rng.sample(NAMESERVERS, 2))
+            await members_are(run, MASTER, LEARNER, REPLACED_S)
+        with no_epoch(run):
+            await trio.sleep(2 * REPLACED_S)
+        await run.rng.choice((run.stop, run.kill))(MASTER)
+        await members_are(run, LEARNER, SLAVE)
+
+
+async def master_stops_beside_cut_slave(run: Unattended) -> None:
+    """A stopping master does not wait to see whether its slave's cut lasts."""
+    with two_copies(run):
+        run.cut(SLAVE, *NAMESERVERS)
+        await trio.sleep(3.5)
+        await run.stop(MASTER)
+        await members_are(run, LEARNER, SLAVE)
+
+
+async def slave_is_fenced(run: Unattended) -> None:
+    with two_copies(run), no_send_fails(run):
+        await run.base.operator.send_action(SLAVE, "fence")
+        await members_are(run, MASTER, LEARNER, REPLACED_S)
+    await run.base.operator.send_action(SLAVE, "rejoin")
 
 
 async def slave_disk_replaced(run: Unattended) -> None:
@@ -211,6 +240,21 @@ async def no_learner_is_left(run: Unattended) -> None:
     await members_are(run, MASTER, LEARNER, 2 * DECIDED_S)
 
 
+async def learner_is_no_better(run: Unattended) -> None:
+    """A cut of both is no reason, even if the learner restarts or is heard again a bit earlier."""
+    with no_epoch(run):
+        for name in (SLAVE, LEARNER):
+            run.cut(name, *NAMESERVERS)
+        await trio.sleep(REPLACED_S)
+        await run.kill(LEARNER)
+        await run.up(LEARNER)
+        await trio.sleep(REPLACED_S)
+        for name in (LEARNER, SLAVE):
+            run.heal(name, *NAMESERVERS)
+            await trio.sleep(0.5)
+        await trio.sleep(REPLACED_S)
+
+
 async def learner_disk_hangs(run: Unattended) -> None:
     """A learner that responds but cannot copy is passed over, and no send fails for it."""
     run.hang(LEARNER)
@@ -293,4 +337,8 @@ PLAYS: Final = (
     Play(both_members_fail),
     Play(paused, changes_max=0),
     Play(nameservers_are_gone),
+    Play(slave_cut_from_nameservers, changes_max=1),
+    Play(master_stops_beside_cut_slave, changes_max=1),
+    Play(slave_is_fenced, changes_max=0),
+    Play(learner_is_no_better, changes_max=0),
 )

@@ -9,7 +9,7 @@ from broker_trio.broker.failover.fitness import Rival
 from broker_trio.broker.failover.rules import FailoverSettings, Learner
 from broker_trio.broker.pair.stream.followers import CAUGHT_UP_BYTES
 from broker_trio.model.pair import DiskStatus, FailoverStatus, Fitness, MemberStatus, ReplicaSet
-from tests.unit.broker.failover.situations import ALONE, MASTER, A, check, state
+from tests.unit.broker.failover.situations import ALONE, MASTER, A, B, check, peer, state
 
 THIRD = MemberStatus(
     broker_name="p",
@@ -88,3 +88,69 @@ def test_a_new_master_waits_briefly_for_a_learner_that_lacks_little():
     assert next_action(ATTACHING._replace(log_end=CAUGHT_UP_BYTES)) == ""
     assert next_action(ATTACHING._replace(log_end=CAUGHT_UP_BYTES + 1)) == "degrade"
     assert next_action(ATTACHING._replace(epoch_s=rules.ATTACH_S)) == "degrade"
+
+
+ABLE_LEARNER = Learner(replace(THIRD, failover=FailoverStatus(could_serve=True)), keeps_up=True)
+CUT_SLAVE = MASTER._replace(
+    slave_silent_s=0.0,
+    send_waits=False,
+    peer=peer(state(B)),
+    rivals=(Rival(Fitness.UNHEARD),),
+    learners=(Learner(THIRD, keeps_up=True), ABLE_LEARNER),
+)
+
+
+@pytest.mark.parametrize("has_status", [True, False])
+@pytest.mark.parametrize("verdict", Fitness)
+def test_a_learner_is_better_only_than_a_slave_that_cannot_serve(verdict, has_status):
+    """A member that is not in sync is about to be, or else its silence has it replaced."""
+    situation = CUT_SLAVE._replace(
+        rivals=(Rival(verdict),), peer=CUT_SLAVE.peer if has_status else None
+    )
+    spared = {Fitness.ABLE, Fitness.STALE, *([Fitness.UNKNOWN] if has_status else [])}
+    assert rules.has_better_learner(situation) == (verdict not in spared)
+
+
+@pytest.mark.parametrize(
+    "facts",
+    [
+        {"learners": READY.learners},
+        {"learners": (ABLE_LEARNER._replace(keeps_up=False),)},
+        {"learners": (ABLE_LEARNER._replace(probation_s=1.0),)},
+        {"is_confirmed": False},
+        {"leads": False},
+    ],
+)
+def test_a_learner_is_not_better_without_evidence(facts):
+    assert not rules.has_better_learner(CUT_SLAVE._replace(**facts))
+
+
+@pytest.mark.parametrize(
+    ("facts", "action"),
+    [
+        ({"better_learner_s": 2.9}, ""),
+        ({"better_learner_s": 3.0}, "replace"),
+        ({"better_learner_s": 11.9, "swaps": 2}, ""),
+        ({"better_learner_s": 12.0, "swaps": 2}, "replace"),
+        ({"better_learner_s": 3.0, "paused_s": 1.0}, ""),
+        ({"is_stopping": True, "swaps": 2}, "replace"),
+        ({"is_stopping": True, "rivals": (Rival(Fitness.ABLE),)}, ""),
+    ],
+)
+def test_a_swap_waits_twice_as_long_each_time_unless_the_master_stops(facts, action):
+    assert next_action(CUT_SLAVE._replace(**facts)) == action
+
+
+@pytest.mark.parametrize(
+    ("facts", "verdict"),
+    [
+        ({}, Fitness.ABLE),
+        ({"network": Fitness.UNKNOWN}, Fitness.UNKNOWN),
+        ({"state": replace(state(B, ALONE), fenced=True)}, Fitness.FENCED),
+        ({"disk": FULL}, Fitness.NO_DISK),
+    ],
+)
+def test_being_out_of_sync_hides_no_other_obstacle_of_a_learner(facts, verdict):
+    learner = MASTER._replace(leads=False, state=state(B, ALONE), network=Fitness.ABLE)
+    assert rules.judge_fitness(learner._replace(**facts)) is Fitness.STALE
+    assert rules.judge_fitness_in_sync(learner._replace(**facts)) is verdict
