@@ -434,6 +434,7 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     disk_ms: AgeMs = 0  # how long this replica's disk has not responded
     paused_ms: AgeMs = 0  # time left of an operator's pause of automatic actions
     barred_ms: AgeMs = 0  # time left of the cooldown after the last failover
+    repeat_ms: AgeMs = 0  # time left in which another failover counts as a repeat of the last
     stopping: bool = False
     # after a switchover, this replica still forwards clients' sends
     is_forwarding: bool = msgspec.field(default=False, name="passing")

@@ -239,8 +239,8 @@ class Autopilot:
         self.memory.peer_is_auto = theirs is not None
         if theirs is not None and rules.is_working_master(peer, self._settings):
             self._master_seen_at = sent
-            if not self._machine.leads:  # A slave adopts its master's cooldown after a failover.
-                self.memory.barred_until = sent + min(theirs.barred_ms / 1_000, rules.BARRED_S)
+            if not self._machine.leads:
+                self.memory.adopt_failovers(theirs, sent)
 
     def _note_status(self, address: str, status: MemberStatus, sent: float) -> None:
         reported = self._reported[address]
@@ -317,7 +317,7 @@ class Autopilot:
         self._retention.check_space()
         self.memory.deleted_ms = self._retention.deleted_ms
         if machine.is_master and self._slave.in_sync_s >= rules.IN_SYNC_S:
-            self.memory.barred_until = NEVER  # The slave has kept up, which ends the cooldown (T7).
+            self.memory.forget_failovers()
         if self._find_rival_epoch(now) <= machine.state.promised:  # No rival epoch is above ours.
             self._not_outranked_at = now
         situation = self._update_comparison(self.describe_situation(now), now)
@@ -570,7 +570,7 @@ class Autopilot:
         now = self._clock.monotonic()
         cause = cause or rules.name_master_fault(self.describe_situation(now))
         if kind == "takeover":
-            self.memory.barred_until = now + rules.BARRED_S
+            self.memory.note_failover(now, has_learner=self._settings.learners_step_in)
         self.counts[kind, cause] += 1
         self._actions.append(AutomaticAction(kind, cause, epoch.counter, self._clock.wall_ms()))
         log.warning("pair.automatic", order=kind, cause=cause, epoch=str(epoch))
@@ -776,6 +776,7 @@ class Autopilot:
             disk_ms=_to_bounded_ms(situation.disk_silent_s),
             paused_ms=_to_bounded_ms(self.memory.paused_until - now),
             barred_ms=_to_bounded_ms(situation.barred_s),
+            repeat_ms=_to_bounded_ms(self.memory.repeat_until - now),
             stopping=self.is_stopping,
             is_forwarding=self._machine.has_switched_over and self._forwarding.is_needed(),
             actions=tuple(self._actions),

@@ -18,7 +18,7 @@ from broker_trio.broker.failover.rules import BARRED_S, BEAT_S
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.tables.spare_files import replace_on_any_disk
 from broker_trio.model.errors import StoreFailed
-from broker_trio.model.pair import SUSPEND_S_MAX
+from broker_trio.model.pair import SUSPEND_S_MAX, FailoverStatus
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
 
@@ -32,6 +32,7 @@ class Remembered(msgspec.Struct, frozen=True):
 
     peer_is_auto: bool = False  # the other replica last reported automatic failover too
     is_barred: bool = False  # the cooldown after a failover is running, and forbids another
+    has_failed_over: bool = False  # so recently that another failover would be a repeat
     paused_until_ms: int = 0  # the end of an operator's pause of automatic actions
     deleted_ms: int = 0  # the last write time of the latest segment that was deleted for space
 
@@ -50,9 +51,26 @@ class FailoverMemory:
         self.peer_is_auto = saved.peer_is_auto
         self.deleted_ms = saved.deleted_ms
         self.barred_until = now + BARRED_S if saved.is_barred else NEVER
+        self.repeat_until = now + BARRED_S if saved.has_failed_over else NEVER
         self._paused_until_ms = saved.paused_until_ms
         left_s = (saved.paused_until_ms - clock.wall_ms()) / 1_000
         self.paused_until = now + min(left_s, SUSPEND_S_MAX)
+
+    def note_failover(self, now: float, *, has_learner: bool) -> None:
+        """T7: begin the cooldown. With a learner only a repeat does, so each replica has a turn."""
+        if not has_learner or now < self.repeat_until:
+            self.barred_until = now + BARRED_S
+        self.repeat_until = now + BARRED_S
+
+    def forget_failovers(self) -> None:
+        """T7: end the cooldown, because the pair has been in sync for long enough."""
+        self.barred_until = NEVER
+        self.repeat_until = NEVER
+
+    def adopt_failovers(self, master: FailoverStatus, sent: float) -> None:
+        """T7: take the cooldown from the master's status, which was requested at `sent`."""
+        self.barred_until = sent + min(master.barred_ms / 1_000, BARRED_S)
+        self.repeat_until = sent + min(master.repeat_ms / 1_000, BARRED_S)
 
     async def pause(self, for_ms: int) -> None:
         """Pause automatic actions from now on; 0 ends a pause. Raises `StoreFailed`."""
@@ -68,8 +86,14 @@ class FailoverMemory:
                 await self._save()
 
     def _build_snapshot(self) -> Remembered:
-        is_barred = self.barred_until > self._clock.monotonic()
-        return Remembered(self.peer_is_auto, is_barred, self._paused_until_ms, self.deleted_ms)
+        now = self._clock.monotonic()
+        return Remembered(
+            peer_is_auto=self.peer_is_auto,
+            is_barred=self.barred_until > now,
+            has_failed_over=self.repeat_until > now,
+            paused_until_ms=self._paused_until_ms,
+            deleted_ms=self.deleted_ms,
+        )
 
     async def _save(self, *, may_use_spare: bool = False) -> None:
         path = f"{self._disk.root}/{MEMORY_PATH}"

@@ -474,7 +474,7 @@ def against_lag(situation: Situation) -> str:
 
 
 def _against_repeating(situation: Situation) -> str:
-    """T7: forbid a failover soon after the last one.
+    """T7: forbid a failover soon after the last one, or with a learner after the last two.
 
     Otherwise a message that crashes each master would make the replicas swap roles at full speed.
     """

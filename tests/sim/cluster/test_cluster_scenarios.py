@@ -62,7 +62,7 @@ SEEDS = {
     "pair_auto_unreachable": 26,
     "pair_auto_cuts": 60,
     "pair_auto_walks": 1,
-    "three_faults": 22,
+    "three_faults": 23,
     "three_walks": 2,
     "three_cuts": 20,
     "three_lists": 9,

@@ -136,8 +136,9 @@ class Observer:
         return 0 if self._writer is None else self._writer.tally.fail + self._writer.tally.unknown
 
     def is_barred(self) -> bool:
-        """Whether the cooldown after an automatic failover, as in the last drill, still runs."""
-        return any(one.failover and one.failover.barred_ms for one in self._statuses.values())
+        """Whether a recent failover, as in the last drill, still counts towards the cooldown."""
+        reports = (one.failover for one in self._statuses.values() if one.failover)
+        return any(one.barred_ms or one.repeat_ms for one in reports)
 
     def quiet_s(self) -> float:
         """The seconds for which all sends have succeeded; 0 if the last one failed."""

@@ -10,6 +10,7 @@ from typing import Final
 
 import trio
 
+from broker_trio.broker.failover.rules import BARRED_S
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 from tests.simulator.checkers.verdict import PassedRun
@@ -159,6 +160,23 @@ async def master_then_successor(run: Unattended) -> None:
         await trio.sleep(NEXT_FAILOVER_S)
         await run.kill(SLAVE, power=True)
         await members_are(run, LEARNER, MASTER)
+
+
+async def successor_fails_soon(run: Unattended) -> None:
+    """The second failover does not wait for the cooldown, but the third does (T7)."""
+    await run.kill(MASTER)
+    await members_are(run, SLAVE, LEARNER)
+    await trio.sleep(run.rng.uniform(1.0, 6.0))
+    await run.kill(SLAVE)
+    await run.serves(LEARNER, DECIDED_S)
+    second_at = trio.current_time()
+    await run.up(MASTER)
+    await members_are(run, LEARNER, MASTER, 2 * DECIDED_S)
+    await trio.sleep(1.0)
+    await run.kill(LEARNER)
+    await run.idle()
+    await run.refuses(second_at + BARRED_S - DECIDED_S - trio.current_time())
+    await run.serves(MASTER, 2 * DECIDED_S)
 
 
 async def dangerous_cut(run: Unattended) -> None:
@@ -341,4 +359,5 @@ PLAYS: Final = (
     Play(master_stops_beside_cut_slave, changes_max=1),
     Play(slave_is_fenced, changes_max=0),
     Play(learner_is_no_better, changes_max=0),
+    Play(successor_fails_soon, changes_max=3),
 )
