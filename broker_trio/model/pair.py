@@ -93,6 +93,11 @@ class EpochRecord(msgspec.Struct, frozen=True, kw_only=True):
     def forced(self) -> bool:
         return self.risk is not None
 
+    @property
+    def lacks_members(self) -> bool:
+        """Whether it needs more copies than it has members, so that nothing is acknowledged."""
+        return self.min > len(self.members)
+
     def other(self, store_id: StoreId) -> StoreId:
         """Return the other member, or "" if there is only one."""
         return next((member for member in self.members if member != store_id), "")
@@ -289,7 +294,10 @@ CAUSES: Final[dict[Cause, tuple[AutomaticActionKind, str]]] = {
     "slave_gone": ("degrade", "a send waited for a replica that was down"),
     "slave_stalled": ("degrade", "a send waited for a slave that responded but replicated nothing"),
     "slave_stopped": ("degrade", "a send waited for a slave that had been stopped"),
-    "slave_replaced": ("replace", "the slave had failed, was stopping or could not have taken over"),
+    "slave_replaced": (
+        "replace",
+        "the slave had failed, was stopping or could not have taken over",
+    ),
     "slave_in_sync": ("restore", "the slave had caught up"),
     "unfinished_order": ("renew", "an interrupted failover command kept the peer from replicating"),
 }

@@ -19,6 +19,7 @@ from broker_trio.cli.pair.carry_out import How
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import adopt, ask_pair, records_of, registered
+from broker_trio.client.admin.pairs.view import copies_text
 from broker_trio.model.pair import NO_EPOCH, EpochRecord
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import NobodyReached, SafetyRefusal
@@ -76,8 +77,7 @@ def _show(found: KnownEpochRecords) -> None:
     for address in found.forgot:
         click.echo(f"  forgot   {address}")
     for name, record in sorted(found.records.items()):
-        # The copies that an acknowledgement needs, of the replicas that are in sync.
-        copies = f"{record.min} of {len(record.members)} copies"
+        copies = f"{copies_text(record)} copies"
         click.echo(f"  record   {name}: epoch {record.epoch.counter}, {copies}")
     for address, why in sorted(found.silent.items()):
         click.echo(f"  silent   {address}: {why}")

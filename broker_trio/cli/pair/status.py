@@ -32,6 +32,7 @@ from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.verdict import PairVerdict, verdict
 from broker_trio.client.admin.pairs.view import (
     PairView,
+    copies_text,
     is_lost,
     label,
     label_of_peer,
@@ -264,7 +265,7 @@ def _silent_row(address: str, name: str) -> tuple[Any, ...]:
 
 def _format_copies(record: EpochRecord) -> str:
     """Format the required copies as "2 of 2". A new or emptied store has no members to count."""
-    return f"{record.min} of {len(record.members)}" if record.members else "–"
+    return copies_text(record) if record.members else "–"
 
 
 def _lag_rows(view: PairView) -> list[tuple[Any, ...]]:

@@ -4,7 +4,7 @@
     the status of each replica   changes of roles, which are events of `up --json`
 
 A replica's `kept.established` is its current epoch record, with the copies that a send needs
-(`min`). A new pair is degraded for a moment, until its slave is in sync, which is not shown.
+(`min`). A new pair has no slave in sync for a moment, which is not shown.
 """
 
 from collections.abc import Callable

@@ -9,6 +9,7 @@ statuses.py   asks every replica and nameserver; view.py: holds their responses,
 verdict.py    judges a view; plans.py: turns a view into the actions of a command
 failover.py   whom a manual failover fences and promotes; stores.py: which replica lost its store
 automatic.py  tells the verdict what a pair is about to do by itself
+forced_loss.py  tells what `promote --accept-loss` would lose
 report.py     reads `pair status --json` back into a view, for the playbooks
 
 broker/pair/ defines a store id, a proposal and a promised epoch. In a master's status, `follower`

@@ -22,6 +22,7 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.client.admin.pairs.forced_loss import measure_loss
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import (
     RECOVER_MAJORITY,
@@ -241,6 +242,7 @@ def plan_force(
     steps = [PairStep(text, target.address, action, PairState.MASTER, 1)]
     higher = _describe_replicas_ahead(view, target)
     loss = f"everything that {label(target)} lacks" + (f": {higher}" if higher else "")
+    loss = measure_loss(view, target) or loss
     kept = kept_of(target)
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
     already = not stuck and target.state in LEADING and len(kept.established.members) == 1

@@ -35,6 +35,7 @@ from broker_trio.client.admin.pairs.cuts import (
     list_routeless,
     loses_data,
 )
+from broker_trio.client.admin.pairs.forced_loss import describe_loss, find_unfinished_replacement
 from broker_trio.client.admin.pairs.stores import has_new_store
 from broker_trio.client.admin.pairs.view import (
     PairView,
@@ -294,17 +295,21 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
             return INTERRUPTED, _advise_on_higher_promise(view, master, status)
     if len(kept.established.members) == 2:
         return _judge_two_members(view, master)
-    degraded = f"{view.describe(master)} runs degraded"
+    problem = "the pair is degraded"
+    alone = f"{view.describe(master)} runs degraded"
+    if kept.established.lacks_members:  # The pair is new, or a learner is about to step in.
+        problem = "no slave is in sync"
+        alone = f"{view.describe(master)} acknowledges nothing"
     if master.follower:
         slave = view.locate(view.name_store(master.follower))
-        text = f"{degraded} until {slave}, which is replicating, is in sync"
+        text = f"{alone} until {slave}, which is replicating, is in sync"
         todo = Instruction("wait", text)
     elif _find_exhausted(view) not in (None, master):
-        todo = Instruction("restore", f"{degraded}: make room on the slave's disk")
+        todo = Instruction("restore", f"{alone}: make room on the slave's disk")
     else:
-        text = f"{degraded}, and no slave is attached: {_explain_missing_slave(view, master)}"
+        text = f"{alone}, and no slave is attached: {_explain_missing_slave(view, master)}"
         todo = Instruction("restore", text)
-    return "the pair is degraded", todo
+    return problem, todo
 
 
 def _advise_on_higher_promise(
@@ -721,9 +726,24 @@ def _advise_on_promotion(view: PairView) -> Instruction:
     # No replica that responds is safe to promote, but a silent server may change that on its
     # return.
     if view.silent:
-        peers = {one.peer: view.locate(label_of_peer(one)) for one in view.replicas.values()}
-        missing = ", ".join(peers.get(address, address) for address in sorted(view.silent))
-        text = f"the reachable replicas may lack acknowledged messages; bring back {missing}"
-        return Instruction("wait", text)
+        return _advise_on_silent_servers(view, best)
     text = f"no store is certain to hold everything acknowledged; {view.describe(best)} has most"
     return _advise_accepting_loss("loss", text, best)
+
+
+def _advise_on_silent_servers(view: PairView, best: MemberStatus) -> Instruction:
+    """Leave a forced promotion to the reader, who alone can know that a host will not return."""
+    names = {one.peer: label_of_peer(one) for one in view.replicas.values()} | view.silent_replicas
+    missing = ", ".join(view.locate(names.get(at, at)) for at in sorted(view.silent))
+    fact = "the reachable replicas may lack acknowledged messages"
+    if find_unfinished_replacement(view) is not None:
+        fact = "the master was lost while it replaced its slave, so no other replica is a member"
+    text = f"{fact}; bring back {missing}"
+    # Promoting such a store would give up all messages, or those since it was declared lost.
+    if not has_new_store(view, best) and not is_lost(best):
+        command = f"broker-trio promote {quote(label(best))} --accept-loss --reason TEXT"
+        text += (
+            f". Only if you cannot, promote {view.describe(best)} with `{command}`, which loses "
+            f"{describe_loss(view, best)}"
+        )
+    return Instruction("wait", text)

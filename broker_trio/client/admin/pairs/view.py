@@ -189,6 +189,13 @@ def label_of_peer(status: MemberStatus) -> str:
     return replica_name(status.broker_name, status.peers.get(status.peer) or free)
 
 
+def copies_text(record: EpochRecord) -> str:
+    """Return the copies that a send needs, of the members that can give one, as "1 of 2"."""
+    if record.lacks_members:
+        return f"{len(record.members)} of the {record.min} needed"
+    return f"{record.min} of {len(record.members)}"
+
+
 def role_text(status: MemberStatus) -> str:
     """Return a sentence such as "broker-a/1 is the master"."""
     return f"{label(status)} is {state_text(status.state)}"

@@ -108,7 +108,7 @@ async def test_first_start_on_a_busy_machine_prints_nothing(start, autojump_cloc
 
 async def test_lost_slave_is_named_with_its_host(start, autojump_clock):
     (text,) = await start(("joining", 1), ("lost", 4))
-    assert "degraded" in text
+    assert "acknowledges nothing" in text
     assert "broker-a/2 on 127.0.0.1" in text
 
 
@@ -128,4 +128,4 @@ async def test_wait_for_an_emptied_slave_names_the_command_that_ends_it(start, a
 
 async def test_slave_that_runs_but_never_attaches_is_reported(start, autojump_clock):
     (text,) = await start(("detached", 15))
-    assert "degraded" in text
+    assert "acknowledges nothing" in text

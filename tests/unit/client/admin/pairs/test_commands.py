@@ -69,6 +69,7 @@ async def test_a_dead_slave_is_named_with_its_command(autojump_clock, found):
     assert refused(plan) == ["nothing acknowledged is missing"]
     reported = verdict(view).instruction
     assert (reported.kind, "bring back" in reported.text) == ("wait", True)
+    assert "promote broker-a/2 --accept-loss --reason TEXT`, which loses the ackn" in reported.text
     risk = Risk("me", "a burnt", 0)
     await carry_out(found, commands.plan_force(view, of(view, found.b), risk))
     assert found.b.state == "owner"
