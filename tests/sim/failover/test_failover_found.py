@@ -30,7 +30,8 @@ async def handover_waits_for_no_flusher(run: Unattended) -> None:
             break
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run.stop, MASTER)
-        assert await until(lambda: run.pair.master_name() == SLAVE, 0.15, 0.01)
+        # A switchover takes up to 0.2 s, and the next flush is at least 0.35 s away.
+        assert await until(lambda: run.pair.master_name() == SLAVE, 0.25, 0.01)
 
 
 async def restore_refuses_no_send(run: Unattended) -> None:
