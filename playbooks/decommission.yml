@@ -25,11 +25,11 @@
     decommission_emptied: "{{ hostvars | broker_trio.cluster.is_drained(pair_members) and not decommission_give_back | bool }}" # by an earlier run
     decommission_now_s: "{{ now().timestamp() | int }}"
     decommission_drained: >- # seconds since 1970, or 0
-      {{ hostvars | broker_trio.cluster.drain_start_time(pair_members, decommission_before.holdings | default({})) | int }}
+      {{ hostvars | broker_trio.cluster.drain_start_time(pair_members, decommission_before | default({})) | int }}
     decommission_begun: "{{ decommission_drained | int or decommission_now_s }}"
     decommission_rest: "{{ decommission_begun | int + decommission_seconds | int - decommission_now_s | int }}"
     decommission_hosts: "{{ pair_members | map(attribute='host') | unique | join(', ') }}"
-    decommission_now: "{{ decommission_before.reasons | default([]) | join('; ') | default('nothing is left', true) }}"
+    decommission_now: "{{ decommission_before.remaining | default([]) | join('; ') | default('nothing is left', true) }}"
     decommission_plan: >-
       plan: {{ 'give ' ~ pair ~ ' back to producers' if decommission_give_back | bool else
       'stop what still runs of ' ~ pair ~ ' (' ~ decommission_hosts ~ '), which an earlier run found empty or absent' if decommission_emptied else
@@ -45,11 +45,11 @@
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
     - name: Get the pair's remaining messages
-      broker_trio.cluster.rmq_holdings:
+      broker_trio.cluster.rmq_command:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        broker_name: "{{ pair }}"
-        abandon: "{{ decommission_abandon }}"
+        words: [cluster, holdings, "{{ pair }}"]
+        options: {abandon: "{{ decommission_abandon }}"}
       register: decommission_before
       delegate_to: "{{ asking_host }}"
       run_once: true
@@ -62,24 +62,22 @@
 
     - name: Fail if a topic exists on no other broker
       ansible.builtin.assert:
-        that: decommission_give_back | bool or decommission_stranded | length == 0
-        fail_msg: "{{ decommission_stranded | join('\n') }}"
+        that: decommission_give_back | bool or decommission_before.stranded | length == 0
+        fail_msg: |-
+          {{ pair }} was not drained:
+          {% for each in decommission_before.stranded %}
+          {{ each.text }}. Or give the topic up with -e {{ {'decommission_abandon': decommission_before.abandon + [each.topic]} | to_json | quote }}
+          {% endfor %}
         quiet: true
       run_once: true
       when: not decommission_emptied
-      vars:
-        decommission_stranded: >-
-          {{ hostvars | broker_trio.cluster.stranded_topic_problems(groups, pair | string, decommission_before.holdings, decommission_abandon) }}
 
     - name: Set the pair's write permission on every nameserver
-      broker_trio.cluster.rmq_write_perm:
+      broker_trio.cluster.rmq_command:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        broker_name: "{{ pair }}"
-        state: "{{ 'open' if decommission_give_back | bool else 'drained' }}"
-        move_keys: true
-        even_with_messages: "{{ decommission_reorder | bool }}"
-        quiet_for: 0 # delayed messages still come due, and are waited for below
+        words: [cluster, "{{ 'undrain' if decommission_give_back | bool else 'drain' }}", "{{ pair }}"]
+        options: {"yes": "{{ decommission_reorder | bool }}"}
       delegate_to: "{{ asking_host }}"
       run_once: true
       when: not decommission_emptied
@@ -119,13 +117,13 @@
     - name: Remove the silence of a pair that stays drained
       ansible.builtin.import_tasks: tasks/silence.yml
       vars: {silence_seconds: 0}
-      when: drain_now.reasons | default([]) | length > 0
+      when: drain_now.remaining | default([]) | length > 0
 
     - name: Fail if the pair still holds messages
       ansible.builtin.assert:
-        that: drain_now.reasons | length == 0
+        that: drain_now.remaining | length == 0
         fail_msg: >-
-          {{ pair }} was not stopped: {{ drain_now.reasons | join('; ') }}. It stays drained: let the groups catch up and retentions pass, and run this again
+          {{ pair }} was not stopped: {{ drain_now.remaining | join('; ') }}. It stays drained: let the groups catch up and retentions pass, and run this again
           (-e decommission_timeout=SECONDS), list topics that may be lost in decommission_abandon, or -e decommission_give_back=true
         quiet: true
       run_once: true
@@ -146,28 +144,28 @@
     - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    # A change of its topics makes the broker register anew, which opens it for producers.
+    # A nameserver of 0.13.0 opens the pair for producers when it registers a change of its topics.
     - name: Revoke the write permission again and wait until sends stop
-      broker_trio.cluster.rmq_write_perm:
+      broker_trio.cluster.rmq_command:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        broker_name: "{{ pair }}"
-        state: drained
-        quiet_for: "{{ decommission_quiet_s | broker_trio.cluster.play_amount('decommission_quiet_s') }}"
-        timeout: "{{ decommission_seconds }}"
+        words: [cluster, drain, "{{ pair }}"]
+        options:
+          quiet_for: "{{ decommission_quiet_s | broker_trio.cluster.play_amount('decommission_quiet_s') }}"
+          wait: "{{ decommission_seconds }}"
       delegate_to: "{{ asking_host }}"
       run_once: true
       # In check mode the pair is not drained, and the task above has shown what would change.
       when: not (ansible_check_mode or decommission_give_back | bool or decommission_emptied)
 
     - name: Check that the pair is empty
-      broker_trio.cluster.rmq_holdings:
+      broker_trio.cluster.rmq_command:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
-        broker_name: "{{ pair }}"
-        abandon: "{{ decommission_abandon }}"
+        words: [cluster, holdings, "{{ pair }}"]
+        options: {abandon: "{{ decommission_abandon }}"}
       register: decommission_last
-      failed_when: decommission_last.failed | default(false) or (decommission_last.reasons | length > 0 and not ansible_check_mode)
+      failed_when: decommission_last.failed | default(false) or (decommission_last.remaining | length > 0 and not ansible_check_mode)
       delegate_to: "{{ asking_host }}"
       run_once: true
       when: not (decommission_give_back | bool or decommission_emptied)

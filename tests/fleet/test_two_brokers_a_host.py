@@ -166,9 +166,9 @@ def test_failback_puts_the_masters_back_after_a_host_returns(crowded: Fleet) -> 
             {"kind": "group", "entries": [{"name": "porters", "retries": 7}]},
         ),
         (
-            "rmq_write_perm",
-            {"broker_name": "broker-b", "state": "drained", "quiet_for": 1},
-            {"broker_name": "broker-b", "state": "open"},
+            "rmq_command",
+            {"words": ["cluster", "drain", "broker-b"], "options": {"quiet_for": 1}},
+            {"words": ["cluster", "undrain", "broker-b"]},
         ),
     ],
 )

@@ -340,10 +340,7 @@ GUARDED = [
     ),
     playbook(
         "decommission.yml", "the drain moves keys",
-        ways.declare(
-            "rmq_write_perm", broker_name=SINGLE, state="drained", move_keys=True, quiet_for=0
-        ),
-        send_keyed,
+        ways.declare("rmq_command", words=["cluster", "drain", SINGLE]), send_keyed,
     ),
     playbook(
         "topics.yml", "lite topics expire sooner",

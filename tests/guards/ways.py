@@ -35,7 +35,7 @@ from tests.unit.cli.small_segments import SEGMENT
 from tests.unit.client.admin.cluster import Running
 from tests.unit.console.served import served
 from tests.unit.playbooks.ansible_programs import ansible
-from tests.unit.playbooks.modules import OnCluster, run
+from tests.unit.playbooks.modules import OnCluster, holdings_of, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
 
 PLENTY = 1_000  # more unread messages than any test has
@@ -251,12 +251,13 @@ async def write_both_files(cluster: Running, text: str) -> None:
 
 def decommission(stage: Stage, meanwhile: Step | None) -> Outcome:
     """The playbook's first and last count of broker-b, whose messages of audit are given up."""
-    count = partial(_run_module, stage, "rmq_holdings", broker_name=MASTER, abandon=["audit"])
+    count = partial(_run_module, stage, "rmq_command", **holdings_of(MASTER, "audit"))
     if meanwhile is not None:
-        assert count()["reasons"] == []
+        assert count()["remaining"] == []
         stage.do(meanwhile)
     last = count()
-    return _judge({**last, "failed": True, "msg": last["reasons"]} if last.get("reasons") else last)
+    remaining = last.get("remaining")
+    return _judge({**last, "failed": True, "msg": remaining} if remaining else last)
 
 
 def fail_over_to_slave(stage: Stage, meanwhile: Step | None) -> Outcome:

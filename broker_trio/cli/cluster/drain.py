@@ -2,13 +2,19 @@
 
 import click
 
+from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.confirmation import Confirmation, deleting_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import fact_lines, print_result
 from broker_trio.client.admin.admin import Admin
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.loss.holdings import AllHoldings
 from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.problems import NoSuchBroker
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.actions.consent import Consent
+from broker_trio.ops.actions.drains import wait_until_quiet
+from broker_trio.ops.connection.run import run
 
 keep_keys_option = click.option(
     "--keep-keys",
@@ -20,8 +26,25 @@ keep_keys_option = click.option(
 @click.command()
 @click.argument("broker", type=BrokerName())
 @keep_keys_option
+@click.option(
+    "--quiet-for",
+    "quiet_s",
+    type=Amount(Quantity.SECONDS, 0),
+    default=0,
+    help="Then wait until BROKER has got no message for this long.",
+)
+@click.option(
+    "--wait",
+    "wait_s",
+    type=Amount(Quantity.SECONDS, 0),
+    default=90,
+    show_default=True,
+    help="With --quiet-for, fail if messages still arrive after this long.",
+)
 @deleting_command
-def drain(*, broker: str, keep_keys: bool, confirmation: Confirmation) -> None:
+def drain(
+    *, broker: str, keep_keys: bool, quiet_s: float, wait_s: float, confirmation: Confirmation
+) -> None:
     """Stop producers from writing to BROKER.
 
     Removes its write permission at every nameserver; consumers keep reading. The broker stays
@@ -32,6 +55,8 @@ def drain(*, broker: str, keep_keys: bool, confirmation: Confirmation) -> None:
     other commands then no longer miss that broker.
     """
     _let_write(confirmation, broker, writable=False, moves_keys=not keep_keys)
+    if quiet_s and not confirmation.dry_run:
+        run(confirmation.target, lambda it: wait_until_quiet(it.admin, broker, quiet_s, wait_s))
 
 
 @click.command()
@@ -55,10 +80,18 @@ def _let_write(
             broker, writable=writable, moves_keys=moves_keys, **consent
         )
 
+    async def read_routes(cluster: Cluster) -> dict[str, bool | None]:
+        return await AllHoldings(cluster.calls, cluster.nameservers).writable(broker)
+
+    before = run(confirmation.target, read_routes)
+    after = dict.fromkeys(before, writable)
     found, loss = confirmation.carry_out(give, {"broker": broker})
     what = "accepts messages again" if writable else "accepts no new messages"
     rows = [(f"{address}:", f"{count} topics changed") for address, count in found.items()]
-    tree = confirmation.tree({"broker": broker, "writable": writable, "topics": found}, loss)
+    routes = {"before": before, "after": after, "changed": before != after}  # by nameserver
+    tree = confirmation.tree(
+        {"broker": broker, "writable": writable, "topics": found, **routes}, loss
+    )
     mark = "dry run: " if confirmation.dry_run else ""
     print_result(tree, f"{mark}{broker} {what}", *fact_lines(rows), as_json=confirmation.as_json)
 

@@ -62,15 +62,14 @@ FAILING = REFUSING | {"fail", "ansible.builtin.fail"}
 # Modules that may run for minutes, so that their tasks are named before they have a result.
 WAITING = {
     "broker_trio.cluster.rmq_backup",
+    "broker_trio.cluster.rmq_command",
     "broker_trio.cluster.rmq_failover",
-    "broker_trio.cluster.rmq_holdings",
     "broker_trio.cluster.rmq_long_command",
     "broker_trio.cluster.rmq_recover",
     "broker_trio.cluster.rmq_restore",
     "broker_trio.cluster.rmq_service",
     "broker_trio.cluster.rmq_state",
     "broker_trio.cluster.rmq_updates",
-    "broker_trio.cluster.rmq_write_perm",
 }
 
 

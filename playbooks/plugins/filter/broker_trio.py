@@ -157,7 +157,6 @@ FILTERS = (
     placement.reserved_brokers,
     defaults.list_changing_defaults,
     deletions.find_keeping_retentions,
-    deletions.stranded_topic_problems,
     deletions.uncounted_deletions,
     preflight.bundle_facts,
     preflight.first_deployment_problems,

@@ -22,10 +22,8 @@ IN_RELEASE = "/bin/broker-trio"
 CURRENT = "/current" + IN_RELEASE
 PROGRAM = "/opt/broker-trio" + CURRENT
 WITH_ALL_COMMANDS = (0, 14, 0)  # the oldest release that has every command which a module runs
-TOO_OLD = (
-    "this host has no release that can %s, so nothing was done\n"
-    " next: ansible-playbook -i INVENTORY broker_trio.cluster.upgrade"
-)
+NEXT = " next: ansible-playbook -i INVENTORY broker_trio.cluster.%s"
+TOO_OLD = "this host has no release that can %s, so nothing was done\n" + NEXT % "upgrade"
 FAILED = 1
 UNKNOWN_OUTCOME = 5
 NOTHING_DONE = ", nothing was done"
@@ -42,7 +40,8 @@ READING_SUBCOMMANDS = {
 }  # fmt: skip
 LISTING_COMMANDS = {"account", "client", "cluster", "group", "topic"}  # They give no verdict.
 READING_OPTIONS = {"--dry-run", "--compare", "--last"}
-UNNAMED_OPTIONS = {"--replica", "--timeout", "--yes"}  # These end what a failure shows of a change.
+# These end what a failure shows of a change.
+UNNAMED_OPTIONS = {"--expect", "--quiet-for", "--replica", "--timeout", "--yes"}
 OPTIONS = {
     "nameservers": {"type": "list", "elements": "str", "required": True},
     "program": {"type": "str", "default": PROGRAM},
@@ -128,12 +127,12 @@ class Cli:
         if is_only_incomplete(words, result):
             result.code = 0
         if is_change(words, result):
-            self.note_change(words, result, options.get("nameservers"))
+            self.note_change(words, result)
         return result
 
-    def note_change(self, words, result, nameservers):
+    def note_change(self, words, result):
         named = list(takewhile(lambda word: word not in UNNAMED_OPTIONS, words))
-        command = ["broker-trio", *named, *(["-n", ";".join(nameservers)] if nameservers else [])]
+        command = ["broker-trio", *named]
         self.changes.append(
             "%s: %s" % ("perhaps done" if result.code else "done", shlex.join(command))
         )
@@ -160,17 +159,24 @@ class Cli:
     def forget(self):
         self.responses.clear()
 
-    def change(self, accepted, *words):
-        """Run a command that refuses to make messages unreadable, unless that is `accepted`.
-
-        In check mode the command runs with --dry-run.
-        """
-        more = ["--yes"] * accepted + ["--dry-run"] * self.module.check_mode
-        return self.must(*words, *more)
-
     def must(self, *words, **options):
         """Run a command and return its JSON. A non-zero exit code fails the module."""
         return self.checked(self.ask(*words, **options), words)
+
+    def must_reach_all(self, *words, down=(), **options):
+        """Like `must`, but fail if the answer lacks a server. Only warn of the brokers in `down`."""
+        result = self.ask(*words, **options)
+        data = self.checked(result, words) if result.code else result.data
+        missed = []
+        for each in data.get("incomplete", []):
+            text = "%(subject)s was left out: %(reason)s" % each
+            if each["subject"] in down:
+                self.module.warn("%s. Its host is down; run this again when it is back" % text)
+            else:
+                missed.append(text)
+        if missed:
+            self.fail("\n".join([*missed, NEXT % "status"]))
+        return data
 
     def report(self, result, words):
         """Return the JSON of a command that judges, whatever its verdict. Else fail the module."""

@@ -67,21 +67,6 @@ def list_words(module):
     return words + ["--yes"] * params["even_with_messages"] + ["--dry-run"] * module.check_mode
 
 
-def check_omissions(module, cli, omissions):
-    """Fail for a broker that was missed, or only warn if the run knows that its host is down."""
-    down = {broker["name"] for broker in module.params["brokers"] if broker.get("host_down")}
-    missed = []
-    for each in omissions:
-        text = "%(subject)s was left out: %(reason)s" % each
-        if each["subject"] in down:
-            module.warn("%s. Its host is down; run this again when it is back" % text)
-        else:
-            missed.append(text)
-    if missed:
-        advice = " next: ansible-playbook -i INVENTORY broker_trio.cluster.status"
-        cli.fail("\n".join([*missed, advice]))
-
-
 def main():
     module = AnsibleModule(
         argument_spec={
@@ -102,10 +87,8 @@ def main():
         module.warn("%ss are compared only once the new release is installed" % kind)
         module.exit_json(changed=False)
     cli.require_newest_release("apply %ss" % kind)
-    words = list_words(module)
-    result = cli.ask(*words, stdin=json.dumps(entries))
-    data = cli.checked(result, words[:3]) if result.code else result.data
-    check_omissions(module, cli, data.get("incomplete", []))
+    down = [broker["name"] for broker in module.params["brokers"] if broker.get("host_down")]
+    data = cli.must_reach_all(*list_words(module), down=down, stdin=json.dumps(entries))
     diff = {
         side: {row["name"]: row[side] for row in data["changes"]} for side in ("before", "after")
     }

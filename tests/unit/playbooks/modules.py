@@ -40,6 +40,11 @@ class OnCluster(Played):
         return result.exit_code, result.stdout, result.stderr
 
 
+def holdings_of(broker: str, *abandon: str) -> dict[str, Any]:
+    """The parameters with which decommission.yml has rmq_command count a pair's messages."""
+    return {"words": ["cluster", "holdings", broker], "options": {"abandon": list(abandon)}}
+
+
 def run(name: str, played: FakeModule, **fakes: Any) -> dict[str, Any]:
     """Run a fresh copy of a module and return its response. `fakes` replace its global names."""
     module = plugin(f"modules/{name}.py")

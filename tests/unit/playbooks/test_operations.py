@@ -316,11 +316,6 @@ def test_silent_nameserver_is_reported_without_local_cluster_advice() -> None:
     assert run("rmq_state", played)["missing"][0] == f"{NS[0]}: n: refused"
 
 
-# -- write permission ----------------------------------------------------------------------------
-
-ROUTE = '{"brokers": [{"name": "broker-b", "perm": "%s"}]}'
-
-
 class PerNameserver(Played):
     """Responses that differ from nameserver to nameserver: {(nameserver, words): answer}."""
 
@@ -329,72 +324,6 @@ class PerNameserver(Played):
         nameserver = rest.split()[0]
         self.asked.append(f"{words} @{nameserver}" if ";" not in nameserver else words)
         return self.results.get(self.asked[-1], (0, "{}", ""))
-
-
-def drained(first: str, second: str, **params: Any) -> PerNameserver:
-    words = "topic route broker-b"
-    responses = {
-        f"{words} @{NS[0]}": (0, ROUTE % first, ""),
-        f"{words} @{NS[1]}": (0, ROUTE % second, ""),
-        "cluster info broker-b": (0, '{"msgPutTotalTodayNow": "5"}', ""),
-    }
-    wanted = {"broker_name": "broker-b", "state": "drained", "quiet_for": 0, "timeout": 1}
-    return PerNameserver(responses, **{**wanted, **params})
-
-
-def test_only_nameservers_that_differ_are_changed() -> None:
-    """One shows it writable, the other does not any more."""
-    played = drained("rwi", "ri")
-    result = run("rmq_write_perm", played)
-    assert result["changed"]
-    assert result["before"] == {NS[0]: "rw", NS[1]: "r"}
-    assert result["diff"]["after"] == {NS[0]: "r", NS[1]: "r"}
-    assert played.asked[2:] == [f"cluster drain broker-b @{NS[0]}"]
-
-
-def test_a_broker_as_wanted_is_unchanged_and_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Drained is also that nobody puts any more; where somebody does, it is reported after
-    a while.
-    """
-    clock = [0.0]
-    library = types.SimpleNamespace(
-        monotonic=lambda: clock[0], sleep=lambda s: clock.append(clock.pop() + s)
-    )
-    quiet = plugin("modules/rmq_write_perm.py").quiet
-    monkeypatch.setitem(quiet.__globals__, "time", library)
-    puts = iter(["1", "2", "2", "2", "2"])
-    still = types.SimpleNamespace(must=lambda *_: {"msgPutTotalTodayNow": next(puts)})
-    assert quiet(still, "broker-b", 3, 90) == 4
-    busy = types.SimpleNamespace(must=lambda *_: {"msgPutTotalTodayNow": str(clock[0])})
-    assert quiet(busy, "broker-b", 3, 5) is None
-    result = run("rmq_write_perm", drained("ri", "ri"))
-    assert not result["changed"]
-
-
-def test_check_mode_tells_the_permission_and_changes_none() -> None:
-    """Both directions."""
-    for state, changed in (("drained", True), ("open", False)):
-        played = drained("rw", "rw", state=state, check_mode=True)
-        assert run("rmq_write_perm", played)["changed"] is changed
-        assert [words for words in played.asked if "route" not in words] == []
-
-
-def test_a_nameserver_that_does_not_show_the_broker_ends_it() -> None:
-    """A drain at some of them would let producers write by the others."""
-    played = drained("rw", "rw")
-    played.results[f"topic route broker-b @{NS[1]}"] = (4, "", "nobody")
-    result = run("rmq_write_perm", played)
-    assert result["failed"]
-    assert f"broker-b is not shown by {NS[1]}" in result["msg"]
-
-
-def test_holdings_are_abandoned_only_by_their_topic() -> None:
-    """Topics that may be lost are named one by one; a delay cannot be abandoned."""
-    split = plugin("modules/rmq_holdings.py").split_reasons
-    texts = {"orders": "7 unread", "audit": "2 without a group", "": "3 delayed"}
-    holdings = {"reasons": [{"topic": topic, "text": text} for topic, text in texts.items()]}
-    assert split(holdings, ["audit"]) == (["7 unread", "3 delayed"], ["2 without a group"])
-    assert split(holdings, ["audit", "orders", ""])[0] == ["3 delayed"]
 
 
 # -- destroy -------------------------------------------------------------------------------------

@@ -264,7 +264,7 @@ def test_every_playbook_has_its_page_line() -> None:
 
 
 CHANGES = re.compile(
-    r"^(broker_trio\.cluster\.rmq_(?!host|state|holdings|tails)\w+"
+    r"^(broker_trio\.cluster\.rmq_(?!host|state|tails)\w+"
     r"|ansible\.builtin\.(systemd\w*|file|user|copy))$"
 )
 

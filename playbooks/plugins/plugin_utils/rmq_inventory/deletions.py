@@ -1,6 +1,4 @@
-"""Says when an inventory lets brokers delete unread messages, and which topics block a removal.
-
-A topic is *stranded* if only the pair that decommission.yml is to remove has it.
+"""Says when an inventory lets brokers delete unread messages.
 
 Brokers delete messages by age and by disk use, whether or not consumers have read them. The
 functions here are independent of each other:
@@ -8,24 +6,19 @@ functions here are independent of each other:
     uncounted_deletions      for the role `broker`, before it writes a broker's new settings
     list_deletion_choices    for the summary that ends site.yml
     find_keeping_retentions  for upgrade.yml, which lists the groups that would hold the commit log
-    stranded_topic_problems  for decommission.yml, before it drains the pair
 """
 
-import json
-import shlex
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import msgspec
 
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.model.settings.convert import read_setting
-from broker_trio.model.settings.placement import NO_TOPIC_RETENTION, place_topic, retention_text
 from broker_trio.store.config import StoreConfig, list_stricter_keys
 
 from .defaults import CHANGED_DEFAULTS
 from .instances import Groups, HostVars, all_instances
-from .messages import playbook_command
 from .placement import pair_retentions
 from .servers import broker_tree
 from .variables import option
@@ -118,50 +111,3 @@ def find_keeping_retentions(hostvars: HostVars, groups: Groups) -> dict[str, int
         if _is_refusing({"when_disk_full": option(variables, "broker_disk_full"), **overrides}):
             found[each["name"]] = retentions[each["name"]].hours
     return found
-
-
-def stranded_topic_problems(
-    hostvars: HostVars,
-    groups: Groups,
-    pair: str,
-    holdings: Mapping[str, Any],
-    abandon: Collection[str],
-) -> list[str]:
-    """Say what to do about each topic that only this pair has.
-
-    `holdings` is the output of `broker-trio cluster holdings --json`, which lists those topics in
-    `only_here`. `abandon` are the topics that the operator has agreed to lose.
-    """
-    others = {name: one for name, one in pair_retentions(hostvars, groups).items() if name != pair}
-    problems = []
-    for topic in holdings["only_here"]:
-        if topic in abandon:
-            continue
-        hours = holdings["retention_hours"].get(topic, NO_TOPIC_RETENTION)
-        way_out = _advise_on_move(topic, hours, place_topic(hours, others))
-        give_up = shlex.quote(json.dumps({"decommission_abandon": [*abandon, topic]}))
-        problems.append(
-            f"no other broker has {topic}{way_out}. Or give the topic up with -e {give_up}"
-        )
-    return problems
-
-
-def _advise_on_move(topic: str, hours: int, fitting: list[str]) -> str:
-    """Return the end of a sentence on how to keep a topic whose retention is `hours`.
-
-    `fitting` are the other pairs that may take it. A reserved pair takes only topics that have a
-    retention of their own.
-    """
-    retention = retention_text(hours)
-    if fitting:
-        words = [] if hours == NO_TOPIC_RETENTION else ["--retention", retention]
-        command = shlex.join(["broker-trio", "topic", "create", topic, *words, "--broker"])
-        return f": put it on {fitting[0]} with {command} {fitting[0]}"
-    scale_out = playbook_command("scale_out")
-    if hours == NO_TOPIC_RETENTION:
-        return f", and none may take it: add a pair that is not reserved, and run {scale_out}"
-    return (
-        f", and none keeps messages for its retention of {retention}: add a pair with "
-        f"broker_retention: {retention} and run {scale_out}. Or set that variable for another "
-        f"pair, or `retention: none` for the topic, and run {playbook_command('site')}"
-    )

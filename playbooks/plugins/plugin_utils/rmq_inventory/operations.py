@@ -12,8 +12,8 @@ Most of them read the facts of the module rmq_host, which an earlier task has re
     stores     the data directories that have a commit log
 
 The `members` of a pair are its master and its slave. decommission.yml removes a pair. It first
-drains it (see plugins/modules/rmq_write_perm.py). destroy.yml removes the whole cluster, and
-support_bundle.yml collects logs and statuses from all hosts.
+drains it. destroy.yml removes the whole cluster, and support_bundle.yml collects logs and statuses
+from all hosts.
 """
 
 from collections.abc import Mapping, Sequence

@@ -7,7 +7,7 @@ import pytest
 
 from tests.unit.cli.live import Live
 from tests.unit.cli.small_segments import add_segment, live_with_small_segments
-from tests.unit.playbooks.modules import OnCluster, run
+from tests.unit.playbooks.modules import OnCluster, holdings_of, run
 
 
 @pytest.fixture
@@ -47,15 +47,15 @@ def test_shorter_expiration_of_lite_topics_is_guarded(cluster: Live) -> None:
 
 def test_pair_is_not_empty_if_anything_came_after_the_plan(cluster: Live) -> None:
     def check() -> dict[str, Any]:
-        return run("rmq_holdings", OnCluster(cluster, broker_name="broker-a", abandon=["audit"]))
+        return run("rmq_command", OnCluster(cluster, **holdings_of("broker-a", "audit")))
 
     cluster.do(lambda it: it.commit(4))
     cluster.do(lambda it: it.topic("audit"))
     cluster.do(lambda it: it.send("audit", b"x"))
     plan = check()
-    assert (plan["reasons"], plan["abandoned"]) == (
+    assert (plan["remaining"], plan["abandoned"]) == (
         [],
         ["1 message of audit, which no group reads"],
     )
     cluster.do(add_segment)
-    assert check()["reasons"] == ["6 messages of orders, of which billing has not consumed 2"]
+    assert check()["remaining"] == ["6 messages of orders, of which billing has not consumed 2"]

@@ -8,7 +8,7 @@ from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml
 from tests.unit.playbooks.playbooks import PLAYBOOKS, plugin
 
 MODULES = sorted(p.stem for p in (PLAYBOOKS / "plugins/modules").glob("*.py"))
-DECLARATIVE = ("rmq_apply", "rmq_write_perm")
+DECLARATIVE = ("rmq_apply", "rmq_command")
 
 
 class Asked(Exception):
@@ -78,7 +78,7 @@ def test_declarative_modules_have_both_modes(name: str) -> None:
         "full",
         "full",
     ]
-    assert page["options"].keys() & {"state", "entries"}
+    assert page["options"].keys() & {"entries", "words"}
 
 
 def test_every_module_is_used() -> None:

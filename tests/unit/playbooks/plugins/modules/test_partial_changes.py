@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.unit.playbooks.modules import NS, Played, run
+from tests.unit.playbooks.modules import Played
 from tests.unit.playbooks.playbooks import PLAYBOOKS, Ended, plugin
 
 rmq_cli = plugin("module_utils/rmq_cli.py")
@@ -51,20 +51,6 @@ def test_without_an_earlier_change_nothing_was_done(line: str, response: tuple) 
     result = fail_after(*line.split(), response=response)
     assert result["msg"].endswith("nothing was done: error: no")
     assert "changed" not in result
-
-
-def test_a_drain_that_reaches_one_nameserver_of_two_says_so() -> None:
-    class SecondIsCut(Played):
-        def run_command(self, command: list[str]) -> tuple[int, str, str]:
-            if command[1] == "topic":
-                return 0, '{"brokers": [{"name": "a", "perm": "rw"}]}', ""
-            return (4, "", "error: cut") if NS[1] in command else (0, "{}", "")
-
-    result = run("rmq_write_perm", SecondIsCut({}, broker_name="a", state="drained"))
-    assert result["msg"].splitlines()[1:] == [
-        f"done: broker-trio cluster drain a -n {NS[0]}",
-        "to undo it: broker-trio cluster undrain a",
-    ]
 
 
 def test_modules_that_run_commands_fail_through_their_cli() -> None:

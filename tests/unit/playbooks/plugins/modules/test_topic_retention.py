@@ -1,4 +1,4 @@
-"""`rmq_apply` and `rmq_holdings` run the real commands against brokers that differ in retention."""
+"""`rmq_apply` and `rmq_command` run the real commands against brokers that differ in retention."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -7,7 +7,7 @@ import pytest
 
 from tests.unit.cli.live import Live
 from tests.unit.cli.retentions import list_perms, live_with_retentions
-from tests.unit.playbooks.modules import OnCluster, run
+from tests.unit.playbooks.modules import OnCluster, holdings_of, run
 
 MONTH = {"retention": "30d"}
 PLAIN: dict[str, Any] = {}
@@ -90,8 +90,8 @@ def test_topic_waits_for_its_pair_instead_of_going_to_the_next_best(cluster: Liv
 def test_pair_is_not_empty_before_a_retention_has_passed(cluster: Live) -> None:
     cluster.run("topic", "create", "ledger", "--retention", "100d")
     cluster.do(lambda it: it.send("ledger", b"x", broker="broker-c"))
-    held = run("rmq_holdings", OnCluster(cluster, broker_name="broker-c"))
-    assert "ledger has a retention, so its messages must stay until" in held["reasons"][-1]
+    held = run("rmq_command", OnCluster(cluster, **holdings_of("broker-c")))
+    assert "ledger has a retention, so its messages must stay until" in held["remaining"][-1]
     assert round(held["promised_s"] / 86_400) == 100
-    abandoned = run("rmq_holdings", OnCluster(cluster, broker_name="broker-c", abandon=["ledger"]))
-    assert (abandoned["reasons"], abandoned["promised_s"]) == ([], 0)
+    abandoned = run("rmq_command", OnCluster(cluster, **holdings_of("broker-c", "ledger")))
+    assert (abandoned["remaining"], abandoned["promised_s"]) == ([], 0)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.playbooks.inventories import cluster, pair_of
+from tests.unit.playbooks.inventories import pair_of
 from tests.unit.playbooks.playbooks import filters
 
 f = filters()
@@ -46,21 +46,3 @@ def test_summary_names_what_happens_to_unread_messages(variables, full_disk):
         own.update(variables)
     summary = "\n".join(f.deployment_summary(hostvars, groups, "0.13.0-0a"))
     assert f"  unread      a full disk {full_disk}\n" in summary
-
-
-@pytest.mark.parametrize(
-    ("other", "hours", "advice"),
-    [
-        ({}, 720, "none keeps messages for its retention of 30d: add a pair with broker_retention"),
-        ({"broker_retention": "60d"}, 720, "topic create audit --retention 30d --broker broker-a"),
-        ({}, 0, "topic create audit --broker broker-a"),
-        ({"broker_reserved": True}, 0, "add a pair that is not reserved"),
-    ],
-)
-def test_decommission_names_a_way_out_that_the_other_pairs_allow(other, hours, advice):
-    kept = {"broker_name": "keep", "broker_retention": "30d", "broker_reserved": True}
-    hostvars, groups = cluster(a0={"broker_name": "broker-a", **other}, k0=kept)
-    holdings = {"only_here": ["audit", "old"], "retention_hours": {"audit": hours}}
-    (problem,) = f.stranded_topic_problems(hostvars, groups, "keep", holdings, ["old"])
-    assert advice in problem
-    assert problem.endswith("""-e '{"decommission_abandon": ["old", "audit"]}'""")
