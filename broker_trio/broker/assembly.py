@@ -487,6 +487,7 @@ class BrokerParts(BrokerCore):
             settings=self.settings,
             live_admin=self.live_admin,
             identity=self.identity,
+            nameservers=self.nameservers,
             timers=partial(timer_runtime, self.timers),
         )
 

@@ -7,7 +7,7 @@ address is to tell the network by ARP that it is here.
 privilege, and the kernel of a host whose broker hangs would go on responding to ARP for it.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Protocol, final
 
 import structlog
@@ -16,6 +16,7 @@ import trio
 from broker_trio.broker.address.holding import ASK_EVERY_S, GRANT_S, AddressGrant
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.failover.local import local_status
+from broker_trio.model.addresses import host_of
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import MemberStatus
 from broker_trio.remoting.client import Unreachable
@@ -35,6 +36,7 @@ log = structlog.get_logger()
 class HostAddress(Protocol):
     """The floating address on this host. Each method may block briefly and raise `OSError`."""
 
+    peers: Sequence[str]  # the hosts of the other replicas
     is_at_peer: bool  # as found by the last call of `obstacle`
 
     def obstacle(self) -> str: ...
@@ -87,7 +89,7 @@ class AddressKeeper:
         wait_s = GRANT_S if self._taken_at is None else max(grant.until - now, ASK_EVERY_S)
         try:
             with trio.fail_after(wait_s):
-                grant.answered(now, await self._ask())
+                status = await self._ask()
         except (Unreachable, Refused, RemoteProtocolError, trio.TooSlowError) as error:
             if isinstance(error.__cause__, ConnectionRefusedError):
                 grant.refused(now)
@@ -96,6 +98,8 @@ class AddressKeeper:
                 log.warning("address.unanswered", problem=problem)
             self._problem = problem
         else:
+            grant.answered(now, status)
+            self._address.peers = [host_of(peer) for peer in status.peers]  # The list may change.
             self._problem = ""
 
     def _follow_grant(self) -> None:

@@ -32,6 +32,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.settings.live import LIVE_KEYS, find_live_name
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.runtime.address_list import AddressList
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER, UPDATE_CLUSTER
@@ -79,6 +80,7 @@ class RuntimeAdmin:
         settings: Settings,
         live_admin: LiveSettingsAdmin,
         identity: BrokerIdentity,
+        nameservers: AddressList,
         timers: Callable[[], dict[str, str]],
     ) -> None:
         self._disk = disk
@@ -91,6 +93,7 @@ class RuntimeAdmin:
         self._live_admin = live_admin
         self._config = live_admin.live.config  # Only settings that never change are read here.
         self._identity = identity
+        self._nameservers = nameservers
         self._role = role
         self._timers = timers
 
@@ -116,7 +119,8 @@ class RuntimeAdmin:
         """The current settings under Apache's names."""
         levels_s = self._store.queues.delay_levels.seconds
         replica = self._role.replica
-        config = self._live_admin.live.config
+        in_force = self._nameservers.addresses
+        config = msgspec.structs.replace(self._live_admin.live.config, nameservers=in_force)
         return shown_settings(config, self._settings, self._identity, replica, levels_s)
 
     def get_config(self, _request: Request, _header: None) -> Response:

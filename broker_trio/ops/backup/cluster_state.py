@@ -86,8 +86,8 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
         raise NobodyReached(f"{address} gave no status of its pair: {own}", advice)
     if own.state is PairState.LEARNER and own.has_third_replica:
         raise LeftToMembers(f"{label(own)} is the learner, and the slave takes the backup", advice)
-    # With a learner, only the replica knows which of the others is its master or its slave.
-    peer = await ask(own.peer if config.replication.others else config.replication.peer)
+    # Only the replica knows its master or its slave: there may be a learner, or a new list.
+    peer = await ask(own.peer)
     view = PairView.of(config.broker_name, [own, peer] if isinstance(peer, MemberStatus) else [own])
     master = view.master
     if master is None:

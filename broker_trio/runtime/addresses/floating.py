@@ -15,7 +15,7 @@ import struct
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from ipaddress import IPv4Address, IPv4Interface
 from typing import Final, NamedTuple, final
@@ -49,7 +49,7 @@ class FloatingAddress:
 
     def __init__(self, address: str, *peers: str) -> None:
         self._ip = IPv4Address(address)
-        self._peers = peers
+        self.peers: Sequence[str] = peers
         self._device = ""
         self.is_at_peer = False  # as found by the last call of `obstacle`
 
@@ -96,7 +96,7 @@ class FloatingAddress:
         """Return the hardware addresses that respond for the address, but not for a peer."""
         holders = self._holders(self._ip)
         peers: set[str] = set()
-        for host in self._peers:
+        for host in self.peers:
             if holders - peers:
                 peers |= self._holders(IPv4Address(socket.gethostbyname(host)))
         self.is_at_peer = bool(holders & peers)

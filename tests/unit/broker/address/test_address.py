@@ -208,3 +208,8 @@ async def test_the_address_is_registered_only_while_the_host_has_it(autojump_clo
         await trio.sleep(0.5)
         seen.append((kit.client.asked[-1][2].ext.get("floatingAddr"), reports[-1].held))
     assert seen == [(None, False), ("10.0.0.9:10911", True), (None, False)]
+
+
+async def test_a_replica_that_was_added_is_not_taken_for_another_machine(host, autojump_clock):
+    await host.after(1, replace(status(PairState.SLAVE), peer="new:10911"))
+    assert host.peers == ["new"]
