@@ -66,6 +66,7 @@ SEEDS = {
     "three_walks": 2,
     "three_cuts": 20,
     "three_lists": 9,
+    "three_list_cuts": 6,
     "three_mixed": 2,
     "damage_pair": 3,
     "damage_single": 4,

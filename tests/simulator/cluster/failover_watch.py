@@ -96,7 +96,8 @@ class FailoverWatch:
         return [
             app.epoch_service.epoch_table.record(NAME) or NO_EPOCH_RECORD
             for host, app in pair.nameserver_apps.items()
-            if pair.node(host).alive
+            if host in pair.nameserver_names
+            and pair.node(host).alive
             and not app.epoch_service.epoch_table.forgot
             and self.hears(host, name)
         ]

@@ -1,6 +1,6 @@
 """Gives the servers of a simulated pair their own settings files, and edits the lists in them.
 
-A file has only the lists of addresses. It is rendered from the settings that the cluster keeps for
+A file has little but the lists. It is rendered from the settings that the cluster keeps for
 the server's next start, so a running and a restarted server find the same lists. Lists are given as
 host names. `wait` reads what a playbook reads at /configz.
 """
@@ -79,18 +79,20 @@ def report(pair: Pair, name: str) -> FileReport:
     return app.follower.report()
 
 
+def list_waits(pair: Pair, names: Sequence[str]) -> dict[str, str]:
+    """Return why each of these servers lacks a list of its file, if it does."""
+    waits = {
+        name: report(pair, name).waiting if pair.is_serving(name) else "it does not serve"
+        for name in names
+    }
+    return {name: why for name, why in waits.items() if why}
+
+
 async def wait(pair: Pair, names: Sequence[str], within_s: float = IN_FORCE_S) -> None:
     """Wait until these servers have their files' lists in force. Raises `Violation`."""
-
-    def list_waits() -> dict[str, str]:
-        waits = {
-            name: report(pair, name).waiting if pair.is_serving(name) else "it does not serve"
-            for name in names
-        }
-        return {name: why for name, why in waits.items() if why}
-
-    if not await until(lambda: not list_waits(), within_s):
-        raise Violation("I19", f"lists are not in force after {within_s:g} s: {list_waits()}")
+    if not await until(lambda: not list_waits(pair, names), within_s):
+        waits = list_waits(pair, names)
+        raise Violation("I19", f"lists are not in force after {within_s:g} s: {waits}")
 
 
 def _give_file(pair: Pair, name: str) -> None:
@@ -111,6 +113,7 @@ def _render(pair: Pair, name: str) -> bytes:
             "nameservers": pair.overrides[name]["nameservers"],
             "replication.peer": pair.settings[name]["peer"],
             "replication.others": pair.settings[name]["others"],
+            "replication.key_file": "pair.key",
         }
     else:
         keys = {"witness.others": pair.overrides[name]["witness"].others}

@@ -239,3 +239,19 @@ async def test_refusing_nameserver_is_retried_on_notification(autojump_clock, ki
     await trio.sleep(0.1)
     assert kit.statuses() == [True, True]
     assert len(kit.client.times(NS[1])) == before
+
+
+async def test_nobody_waits_for_a_nameserver_that_has_left_the_list(autojump_clock, kit):
+    kit.client.behaviour[NS[1]] = "hang"
+    kit.topics.touch()
+    async with trio.open_nursery() as waiting:
+        waiting.start_soon(kit.registrar.synced)
+        await trio.sleep(0.5)
+        kit.nameservers.replace(NS[:1])
+    assert trio.current_time() - kit.start < 1.0
+    await trio.sleep(60)
+    assert (len(kit.client.times(NS[1])), kit.statuses()) == (2, [True])
+    kit.client.behaviour[NS[1]] = "ok"
+    kit.nameservers.replace(NS)
+    await trio.sleep(0.1)
+    assert kit.statuses() == [True, True]

@@ -90,7 +90,7 @@ async def hold(
         async with RemotingClient(through(world.network.host(RoutedSender.name))) as client:
             await HeldCut(run, RoutedSender(pair, TOPIC, client), cut, variation).play(held_s)
         nursery.cancel_scope.cancel()
-    return await _judge_messages(run)
+    return await judge_messages(run)
 
 
 @final
@@ -252,7 +252,7 @@ class HeldCut:
         self._run.claim(len(members) == 2 or not able, text, "I59")
 
 
-async def _judge_messages(run: Unattended) -> PassedRun:
+async def judge_messages(run: Unattended) -> PassedRun:
     """Check that the last master has each acknowledged message where its receipt says."""
     pair = run.pair
     last = max(pair.watch.records)

@@ -11,6 +11,7 @@ from typing import Any
 import trio
 
 from broker_trio.broker.pair.lease import Lease
+from broker_trio.broker.pair.list_changes import ListChanges
 from broker_trio.broker.pair.machine import Machine, Timing
 from broker_trio.broker.pair.replica import PairReplica, PairSettings
 from broker_trio.broker.pair.requests import PairRequests
@@ -154,6 +155,7 @@ class Node:
             describe_refusal=str,
             list_work=tuple,
         )
+        self.lists = ListChanges(self.replica, self.lease, clock, requests.replace_slave)
         self.cluster.dispatchers[self.address] = Dispatcher(requests.routes())
         self.cluster.down.discard(self.address)
         self.scope = trio.CancelScope()

@@ -18,6 +18,7 @@ state.
 
 Time is left out: leases never expire here, which allows more than the product does. So the check
 covers synchronous replication. world.py covers leases, unsaved states, and nameservers that forget.
+lists_model.py covers changes of the list of nameservers.
 """
 
 from collections.abc import Iterator
@@ -141,21 +142,22 @@ class Search:
         self._announce = cache(self._announce)
 
     def run(self, epochs_max: int) -> Result:
-        first = Epoch(1, A)
-        record = EpochRecord(
-            epoch=first, members=(A, B), min=2, floor=first, prev=NO_EPOCH, start=0
-        )
-        members = [DurableState(store_id=one, established=record, promised=first) for one in (A, B)]
-        replicas = Replicas(tuple(map(Replica, (*members, DurableState(store_id=C)))))
-        start = (self._number(replicas), (Held(1, A),) * len(self._names))
-        self._before[start] = None
-        reached = [start]
+        reached = self._list_first_states()
+        self._before.update(dict.fromkeys(reached))
         for epochs in range(1, epochs_max + 1):
             states, reached = reached, []
             for state in states:
                 if found := self._expand(state, reached):
                     return Result(len(self._before), epochs, *found)
         return Result(len(self._before), epochs_max)
+
+    def _list_first_states(self) -> list[State]:
+        record = first_record()
+        members = [
+            DurableState(store_id=one, established=record, promised=record.epoch) for one in (A, B)
+        ]
+        replicas = Replicas(tuple(map(Replica, (*members, DurableState(store_id=C)))))
+        return [(self._number(replicas), (Held(1, A),) * len(self._names))]
 
     def _expand(self, state: State, reached: list[State]) -> tuple[str, tuple[str, ...]] | None:
         """Add the new states that one more epoch leads to. Return a problem and its history."""
@@ -380,6 +382,11 @@ class End(NamedTuple):
     is_in_force: bool = False
     acknowledges: bool = False
     problem: str = ""
+
+
+def first_record() -> EpochRecord:
+    first = Epoch(1, A)
+    return EpochRecord(epoch=first, members=(A, B), min=2, floor=first, prev=NO_EPOCH, start=0)
 
 
 def save(machine: Machine) -> None:
