@@ -145,7 +145,8 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     # applies only to the very first start of the broker name
     role: Literal["master", "slave"] = "slave"
     mode: Literal["async", "sync"] = "sync"  # with sync, SEND_OK waits for the slave
-    # host:port at which the other replica serves clients; it replicates on the next port
+    # host:port at which the other replica serves clients; it replicates on the next port.
+    # A running replica takes a new `peer` and `others` from its file
     peer: PeerAddress = ""
     # host:port of further replicas, of which each lists all the others; in mode sync with
     # automatic failover, a learner takes the place of an in-sync replica that fails
@@ -222,7 +223,9 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     # connects to instead of the one in `address`
     hairpin_host: str = ""
     vip_channel: bool = True  # also serve the port two below `listen`
-    nameservers: NameserverAddresses = ()  # host:port of every nameserver
+    # host:port of every nameserver; a running broker takes a new list from its file, in a pair
+    # one address more or fewer at a time
+    nameservers: NameserverAddresses = ()
     data: str = "/var/lib/broker-trio/broker-a-1"  # the directory of the store
     region_id: str = "DefaultRegion"  # the property MSG_REGION of messages
     trace_on: bool = True  # let clients trace this broker's messages

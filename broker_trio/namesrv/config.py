@@ -60,7 +60,8 @@ class WitnessSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     directory, and never again.
     """
 
-    others: NameserverAddresses = ()  # host:port of each other nameserver
+    # host:port of each other nameserver; a running nameserver takes a new list from its file
+    others: NameserverAddresses = ()
     new: bool = False  # start with no epoch records; only for a cluster's first start
     lease_ms: Milliseconds = 6_000  # must equal the brokers' replication.lease_ms
     heartbeat_ms: Milliseconds = 1_000  # must equal the brokers' replication.heartbeat_ms
