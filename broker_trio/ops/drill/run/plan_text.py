@@ -88,7 +88,7 @@ def refuse(run: DrillRun, checks: list[DrillSafetyCheck]) -> None:
             LEARNER: "broker-trio drill list",
             LEDGER: (
                 f"add a nameserver on a host without a replica of {run.pair}, "
-                "with the playbook scale_out"
+                "with the playbook site"
             ),
         }
         hint = hints.get(refused[0].name, f"broker-trio pair status {shlex.quote(run.pair)}")
