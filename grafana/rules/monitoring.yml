@@ -51,13 +51,14 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: HostDown
-        expr: "(topk by (cluster, host) (1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) group by (cluster, host, node_id) (up{node_type=\"broker\",host!=\"\"} == 0) or on (cluster, host) up{job=\"node\"} == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        expr: "(sum without (alertname, alertstate, severity) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"}) and on (cluster, instance) last_over_time(up{job=\"node\"}[135s]) == 0 or on (cluster, host, node_id) topk by (cluster, host) (1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) (group by (cluster, host, node_id) (up{node_type=\"broker\",host!=\"\"} == 0) * on (cluster, node_id) group_left (learner) label_replace(group by (cluster, node_id) (last_over_time(brokertrio_learner_ready[10m])), \"learner\", \"true\", \"\", \"\") or on (cluster, host, node_id) group by (cluster, host, node_id) (up{node_type=\"broker\",host!=\"\"} == 0)) or on (cluster, host) up{job=\"node\"} == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 30s
         labels: {severity: ticket}
         annotations:
           summary: "Host {{ $labels.host }} in {{ $labels.cluster }} does not respond to the monitor"
-          description: "Prometheus cannot scrape its node exporter."
+          description: "Prometheus cannot scrape its node exporter. Start the host, or replace it as the runbook describes."
           next: "broker-trio doctor"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site --check"
           dashboard: bt-hosts
           panel: "Hosts"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=235710{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"

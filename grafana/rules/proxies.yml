@@ -68,7 +68,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ProxyWithoutNameservers
-        expr: "(brokertrio_proxy_nameservers_reachable == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ProxyWithoutNameservers\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        expr: "(brokertrio_proxy_nameservers_reachable == 0 unless on (cluster) max by (cluster) (up{node_type=\"nameserver\"}) == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ProxyWithoutNameservers\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:

@@ -17,5 +17,7 @@ groups:
         expr: "sum by (cluster, topic, consumer_group) (broker:rocketmq_consumer_lag:messages)"
       - record: "group:rocketmq_consumer_lag:seconds"
         expr: "max by (cluster, topic, consumer_group) (broker:rocketmq_consumer_lag:seconds)"
+      - record: "instance:brokertrio_automatic_order_epoch:at_host_loss"
+        expr: "brokertrio_automatic_order_epoch > 0 and on (cluster, node_id) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"} unless ALERTS{alertname=\"HostDown\",alertstate=\"firing\"} offset 2m)"
       - record: "cluster:up_just_missed:count"
         expr: "count by (cluster) (up == 0 and idelta(up[135s]) < 0)"

@@ -91,13 +91,24 @@ tests:
   - name: "HostDown fires"
     interval: 15s
     input_series:
-      - {series: "up{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\"}", values: "1x2 0x20"}
-      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",host=\"h\"}", values: "1x2 0x20"}
+      - {series: "up{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\"}", values: "1x1 0x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"})"
         eval_time: 2m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(topk by (cluster, host)(1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) group by (cluster, host, node_id)(up{node_type=\"broker\",host!=\"\"} == 0)) > bool 0"
+      - expr: "count(sum without (alertname, alertstate, severity)(ALERTS{alertname=\"HostDown\",alertstate=\"firing\"}) and on (cluster, instance) last_over_time(up{job=\"node\"}[2m15s]) == 0) > bool 0"
+        eval_time: 2m
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: "HostDown fires"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\"}", values: "1x5 0x20"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",host=\"h\"}", values: "1x5 0x20"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+      - expr: "count(topk by (cluster, host)(1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) (group by (cluster, host, node_id)(up{node_type=\"broker\",host!=\"\"} == 0) * on (cluster, node_id) group_left (learner) label_replace(group by (cluster, node_id)(last_over_time(brokertrio_learner_ready{}[10m])), \"learner\", \"true\", \"\", \"\") or on (cluster, host, node_id) group by (cluster, host, node_id)(up{node_type=\"broker\",host!=\"\"} == 0))) > bool 0"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "HostDown fires"

@@ -55,7 +55,7 @@ OTHERS: Final = {
     "prometheus_notifications_errors_total": {"alertmanager"},
 }
 """Metrics of Prometheus and the node exporter that we use, with their further labels."""
-MADE: Final = {"table", "broker", "brokerIP", "group", "epoch"}
+MADE: Final = {"table", "broker", "brokerIP", "group", "epoch", "learner"}
 """Labels that an expression makes itself, by count_values or label_replace."""
 PER_SECOND: Final = {"rate", "irate", "increase"}
 GROWTH: Final = PER_SECOND | {"changes", "resets"}

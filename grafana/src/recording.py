@@ -39,6 +39,11 @@ HEADROOM: Final = "instance:brokertrio_store_disk_headroom:ratio"
 SENDS_RATE: Final = "broker:rocketmq_messages_in:rate1m"
 _MESSAGES_IN: Final = last_minute('rocketmq_messages_in_total{is_system="false"}')
 
+HOST_DOWN_FIRING: Final = 'ALERTS{alertname="HostDown",alertstate="firing"}'
+_HOST_JUST_LOST: Final = f"({HOST_DOWN_FIRING} unless {HOST_DOWN_FIRING} offset 2m)"
+EPOCH_AT_HOST_LOSS: Final = "instance:brokertrio_automatic_order_epoch:at_host_loss"
+"""The epochs of a pair's last automatic actions, for two minutes after it has lost a host."""
+
 RECORDING: Final = (
     RecordingRule(SENDS_RATE, f"sum by (cluster, node_id) {_MESSAGES_IN}", ("cluster", "node_id")),
     RecordingRule(
@@ -70,6 +75,11 @@ RECORDING: Final = (
         "group:rocketmq_consumer_lag:seconds",
         "max by (cluster, topic, consumer_group) (broker:rocketmq_consumer_lag:seconds)",
         GROUP,
+    ),
+    RecordingRule(
+        EPOCH_AT_HOST_LOSS,
+        f"brokertrio_automatic_order_epoch > 0 and on (cluster, node_id) {_HOST_JUST_LOST}",
+        ("cluster", "node_id", "host", "instance", "order", "cause"),
     ),
     # It is the last, so that it sees each miss that an earlier rule has seen.
     RecordingRule(MISSED_RECORDED, f"count by (cluster) ({JUST_MISSED})", ("cluster",)),

@@ -16,6 +16,8 @@ from grafana.src.thresholds import THRESHOLDS
 
 SEVERITIES: Final = ("page", "ticket", "info")
 RULES_ON_MONITOR: Final = "/etc/prometheus/broker-trio/rules"
+MANUAL_LINK: Final = re.compile(r"\[([^]]+)\]\(\.\./[^)]+\)")
+"""A link to a page of the manual, which does not ship with the package."""
 PLACEHOLDERS: Final = {
     "HOST": "the host's address",
     "INSTANCE": "the name after the @ in `systemctl list-units --all 'broker-trio*'` on the host",
@@ -78,7 +80,7 @@ def packaged_runbooks() -> str:
             "name": alert.name,
             "severity": alert.severity,
             "summary": example_summary(alert),
-            "text": runbook(alert),
+            "text": MANUAL_LINK.sub(r'"\1" in the manual', runbook(alert)),
         }
         for alert in sorted(ALERTS, key=lambda alert: alert.name)
     ]

@@ -29,6 +29,10 @@ IF_RECOVER: Final = (
 
 Its "it" is the verdict, which the text before it must name.
 """
+IF_HOST_LOST: Final = (
+    "If its host is lost for good, replace it as [HostDown](HostDown.md) describes."
+)
+"""Ends a remedy that starts a server."""
 
 BROKER: Final = 'cluster="c",node_type="broker",node_id="a",instance="a1"'
 BROKER_2: Final = 'cluster="c",node_type="broker",node_id="a",instance="a2"'
@@ -67,7 +71,8 @@ class AlertRule:
     affected: str
     """Its section "Impact": who notices, and how."""
     steps: list[str]
-    """Markdown. A test runs the commands that stand in backticks. Link only to other runbooks."""
+    """Markdown. A test runs the commands that stand in backticks. Link to other runbooks, or to a
+    page of the manual by its title, which is all that the package's copy keeps."""
     remedy: str
     """The last step. It says what to change, not what to look at."""
     if_that_fails: str = ""

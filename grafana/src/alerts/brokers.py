@@ -378,7 +378,7 @@ BROKERS = (
             "If the panel *Flush latency* is high, the disk is slow. If *Event loop lag* is high, the process is overloaded. Otherwise check the slave and the network with *Time since slave progress*.",
             "`broker-trio cluster info broker-a` shows the load and the flush backlog.",
         ],
-        remedy="Stop other work on a slow disk, or move the store to a faster one. If the process is overloaded, add a pair with the playbook `broker_trio.cluster.scale_out`.",
+        remedy="Stop other work on a slow disk, or move the store to a faster one. If the process is overloaded, add a pair to the inventory and run the playbook `broker_trio.cluster.site`.",
         checked_at="12m",
         fires=[
             {

@@ -44,7 +44,7 @@ LOAD = (
             "Ask the owner of the heaviest client whether its sends time out. If not, a batch job may simply run to its end.",
             "If the panel *Flush latency* is high for either replica, the limit is that disk.",
         ],
-        remedy="If the load is a mistake, stop that client, or set a quota for its account or topic. If it is intended, add a pair with the playbook `broker_trio.cluster.scale_out`.",
+        remedy="If the load is a mistake, stop that client, or set a quota for its account or topic. If it is intended, add a pair to the inventory and run the playbook `broker_trio.cluster.site`.",
         checked_at="9m",
         fires=[{f"{SATURATION}{{{BROKER}}}": "0.97x60"}],
         silent={f"{SATURATION}{{{BROKER}}}": "0.8x23 1x12"},  # The peak lasts for three minutes.

@@ -10,11 +10,26 @@ the series `fires` and not with `silent`. Samples are 15 s apart: "1x2 0x20" is 
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER_2, NAMESERVER, PAIR, PLAY, AlertRule
-from grafana.src.scrapes import INTERVAL_MAX_S, TWO_SCRAPES
+from grafana.src.recording import HOST_DOWN_FIRING
+from grafana.src.scrapes import INTERVAL_MAX_S, TWO_SCRAPES, latest
 
 HOST = 'cluster="c",host="h",instance="h:9100",job="node"'
 HOST_DOWN = 'up{job="node"} == 0'
 LOST_REPLICAS = 'group by (cluster, host, node_id) (up{node_type="broker",host!=""} == 0)'
+WITH_LEARNER = (
+    "label_replace(group by (cluster, node_id) (last_over_time(brokertrio_learner_ready[10m])),"
+    ' "learner", "true", "", "")'
+)
+"""The pairs whose learner steps in. One copy is then a second fault, which must still notify."""
+LOST_FROM_PAIRS = f"({LOST_REPLICAS} * on (cluster, node_id) group_left (learner) {WITH_LEARNER} or on (cluster, host, node_id) {LOST_REPLICAS})"
+DOWN_WITH_REPLICAS = f"topk by (cluster, host) (1, {HOST_DOWN}) * on (cluster, host) group_right (instance, job) {LOST_FROM_PAIRS}"
+LAST_HOST_SCRAPE = latest('up{job="node"}')
+STILL_DOWN = f"sum without (alertname, alertstate, severity) ({HOST_DOWN_FIRING}) and on (cluster, instance) {LAST_HOST_SCRAPE} == 0"
+"""The alerts that fire already, so that a host's replacement does not notify again.
+
+Their labels stay when a new host of the same name starts its broker. They also outlast the removal
+of the host's target by two minutes, and so inhibit its servers' alerts until those have resolved.
+"""
 PROMETHEUS = 'cluster="c",instance="m",job="monitors"'
 SCRAPES = 'up{node_type=~"broker|nameserver"}[10m]'
 FIREWALL_SEEN = "brokertrio_firewall_seen_timestamp_seconds"
@@ -24,24 +39,26 @@ MONITORING = (
     AlertRule(
         name="HostDown",
         severity="ticket",
-        # With the `node_id` of a replica that went down with the host, its pair's alert inhibits it.
-        expr=f"topk by (cluster, host) (1, {HOST_DOWN}) * on (cluster, host) group_right (instance, job) {LOST_REPLICAS} or on (cluster, host) {HOST_DOWN}",
+        # An alert for each pair that has lost a replica, whose labels choose what it inhibits.
+        # Alertmanager sends a host's alerts as one notification.
+        expr=f"{STILL_DOWN} or on (cluster, host, node_id) {DOWN_WITH_REPLICAS} or on (cluster, host) {HOST_DOWN}",
         wait="30s",
         summary="Host {{ $labels.host }} in {{ $labels.cluster }} does not respond to the monitor",
-        description="Prometheus cannot scrape its node exporter.",
+        description="Prometheus cannot scrape its node exporter. Start the host, or replace it as the runbook describes.",
         dashboard="bt-hosts",
         panel="Hosts",
-        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. If a replica ran there, you get the alert about its pair first, and this one only if the host is still down when that ends.",
-        affected="With automatic failover, a master on this host was normally replaced within seconds, and a pair without a learner has one copy. With manual failover, sends to the pair fail until you promote the slave or degrade the pair, and another alert pages.",
+        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This one ticket also stands for the host's servers, and for the failover that its loss has caused.",
+        affected="With automatic failover, a master on this host was normally replaced within seconds. Three replicas still keep two copies, and a pair without a learner has one. If sends fail, as with manual failover, another alert pages.",
         steps=[
-            f"{PAIR} Run it for each pair with a replica on this host. If the pair has failed over or runs degraded, clients are served and only the host needs repair.",
+            f"`broker-trio doctor` shows which servers do not respond. {PAIR} Run it for each pair with a replica on this host. If the pair has failed over or runs degraded, clients are served.",
             "Use `ping -c 3 HOST` and the host's console to tell whether it is off or unreachable. If its name is not resolved, repair DNS and restart nothing.",
-            "`broker-trio doctor` shows what else does not respond.",
+            "Start the host, or repair its network. Its servers then start and rejoin automatically. If only the node exporter has stopped, run the playbook `broker_trio.cluster.monitoring`.",
         ],
-        remedy="Start the host, or repair its network. Its brokers then start and rejoin their pairs automatically. If only the node exporter has stopped, run the playbook `broker_trio.cluster.monitoring`.",
+        remedy=f"If the host is lost for good, replace it: put a new host in its place in the inventory, with the same groups, `broker_name` and `broker_id`. Read the plan of `{PLAY}site --check`, and run it again without `--check`. Then update the clients' lists of nameservers, and never start the old host again. See [Replace a lost host](../lost-host.md).",
         checked_at="2m",
         fires=[
-            {f"up{{{HOST}}}": "1x2 0x20", f'up{{{BROKER_2},host="h"}}': "1x2 0x20"},
+            {f"up{{{HOST}}}": "1x1 0x20"},
+            {f"up{{{HOST}}}": "1x5 0x20", f'up{{{BROKER_2},host="h"}}': "1x5 0x20"},
             {f"up{{{HOST}}}": "1x2 0x20"},
         ],
         silent={f"up{{{HOST}}}": "1x2 0 1x20"},

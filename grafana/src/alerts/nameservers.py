@@ -9,7 +9,7 @@ then 21 of 0, and "0+9x60" grows by 9.
 """
 
 from grafana.src import limits
-from grafana.src.alerts.alert import BROKER, NAMESERVER, NAMESERVER_2, PLAY, AlertRule
+from grafana.src.alerts.alert import BROKER, IF_HOST_LOST, NAMESERVER, NAMESERVER_2, PLAY, AlertRule
 
 COMPARE = (
     "`broker-trio cluster nameservers` shows which ones respond, and how their route tables differ."
@@ -35,7 +35,7 @@ NAMESERVERS = (
         meaning="One nameserver is unavailable. Clients use the others.",
         affected="None while a majority of the nameservers is up. Automatic failover needs that majority.",
         steps=[COMPARE],
-        remedy=f"Check `systemctl status broker-trio-nameserver` on its host, and start the unit or run `{PLAY}nameservers`. Its route table is complete again within 30 seconds.",
+        remedy=f"Check `systemctl status broker-trio-nameserver` on its host, and start the unit or run `{PLAY}nameservers`. Its route table is complete again within 30 seconds. {IF_HOST_LOST}",
         checked_at="3m",
         fires=[
             {UP_N: "1x2 0x20"},

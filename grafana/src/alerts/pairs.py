@@ -16,12 +16,27 @@ of 1, "0+10x20" grows by 10, and `_x40` is 40 missing samples.
 from typing import Any
 
 from grafana.src import limits
-from grafana.src.alerts.alert import ASK_PAIR, BROKER, BROKER_2, IF_RECOVER, PAIR, PLAY, AlertRule
+from grafana.src.alerts.alert import (
+    ASK_PAIR,
+    BROKER,
+    BROKER_2,
+    IF_HOST_LOST,
+    IF_RECOVER,
+    PAIR,
+    PLAY,
+    AlertRule,
+)
+from grafana.src.recording import EPOCH_AT_HOST_LOSS
 from grafana.src.scrapes import REPORTS_OLD_EVENTS, last_minute, latest, new_within
 
 REPLICA = f'{BROKER},replica="2"'
 ACTIONS = "brokertrio_automatic_orders_total"
 EPOCHS = "brokertrio_automatic_order_epoch"
+EPOCHS_OF_LOST_HOST = f"max_over_time({EPOCH_AT_HOST_LOSS}[11m])"
+"""The epochs of a pair's last actions when it lost a host. The ticket HostDown stands for these.
+
+An inhibition would end when the host returns or is replaced, and until then hide later actions.
+"""
 
 
 def counted(counter: str, window: str = "10m") -> str:
@@ -30,9 +45,14 @@ def counted(counter: str, window: str = "10m") -> str:
 
 
 def each_action(counter: str) -> str:
-    """As `counted`, with the label `epoch`, so that a further action is a new alert."""
+    """As `counted`, with the label `epoch`, so that a further action is a new alert.
+
+    An action that a host's loss has caused is left out once HostDown fires. Alertmanager waits for
+    that before it notifies.
+    """
     epochs = f"max_over_time({EPOCHS}[10m]) and ({counted(counter)})"
-    return f'count_values without () ("epoch", {epochs})'
+    by_epoch = 'count_values without () ("epoch", {})'
+    return f"{by_epoch.format(epochs)} unless {by_epoch.format(EPOCHS_OF_LOST_HOST)}"
 
 
 def write_epoch_and_time(alert: str) -> str:
@@ -121,7 +141,7 @@ PAIRS = (
         affected='With automatic failover, the master runs degraded by default: it accepts sends and keeps one copy. A synchronous pair that is manual, paused, or set to `alone = "refuse"` refuses sends until the slave is back or you degrade it.',
         steps=[
             f"{PAIR} Any lines under *automatic failover: on* show whether the master runs degraded, or what prevents that.",
-            f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin -e pair=broker-a`, which waits until it is in sync. The pair returns to two copies automatically.",
+            f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin -e pair=broker-a`, which waits until it is in sync. The pair returns to two copies automatically. {IF_HOST_LOST}",
         ],
         remedy="If the pair refuses sends and the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`. To return to two copies manually, start with `broker-trio undegrade broker-a/1 --dry-run`.",
         checked_at="4m",
@@ -144,7 +164,7 @@ PAIRS = (
             "If the learner is copying the log, let it finish: the panel *Time left* says how long it needs.",
             "If its disk is full, see [DiskRefusing](DiskRefusing.md).",
         ],
-        remedy=f"If it is down, repair its host and run `{PLAY}rejoin -e pair=broker-a`.",
+        remedy=f"If it is down, repair its host and run `{PLAY}rejoin -e pair=broker-a`. {IF_HOST_LOST}",
         checked_at="12m",
         fires=[{f"brokertrio_learner_ready{{{BROKER}}}": "0x60"}],
         silent={f"brokertrio_learner_ready{{{BROKER}}}": "0x30 1x30"},
@@ -280,7 +300,7 @@ PAIRS = (
         steps=[
             PAIR,
             "If the slave is copying the log, let it finish: that status and the panel *Time left* say how long it needs.",
-            f"If the slave is down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once it is in sync.",
+            f"If the slave is down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once it is in sync. {IF_HOST_LOST}",
             "If the verdict is `apply` (the changed mode is not in effect), the pair waits for its slave and most nameservers.",
         ],
         remedy="If the slave has caught up but the alert stays, require two copies: run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
@@ -332,13 +352,13 @@ PAIRS = (
         examples={"cause": "master_dead"},
         dashboard="bt-ha",
         panel="Automatic failover actions",
-        meaning="The slave promoted itself within the last ten minutes. The causes are: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or most nameservers could not connect to it (`master_unreachable`) or did not hear it (`master_unheard`).",
+        meaning="The slave promoted itself within the last ten minutes. The causes are: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or most nameservers could not connect to it (`master_unreachable`) or did not hear it (`master_unheard`). If the old master's host is down, [HostDown](HostDown.md) notifies instead.",
         affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message; an asynchronous one lost what its slave lacked. Until the old master or a learner is in sync, the pair has one copy and survives no further failure.",
         steps=[
             f"{PAIR} With `ok`, the pair is healthy, and the roles can stay.",
             "Find out why the old master failed with `broker-trio doctor --host` on its host.",
         ],
-        remedy=f"If the old master is still down, repair its host and run `{PLAY}rejoin -e pair=broker-a`.",
+        remedy=f"If the old master is still down, repair its host and run `{PLAY}rejoin -e pair=broker-a`. {IF_HOST_LOST}",
         history=REPORTS_OLD_EVENTS,
         **action_cases("takeover", "master_dead"),
     ),
@@ -353,13 +373,13 @@ PAIRS = (
         examples={"cause": "slave_gone"},
         dashboard="bt-ha",
         panel="Automatic failover actions",
-        meaning="Within the last ten minutes, the master continued without its slave, which was down (`slave_gone`) or had stopped replicating (`slave_stalled`). The alert ignores a clean stop, and the degrade that is part of a failover.",
+        meaning="Within the last ten minutes, the master continued without its slave, which was down (`slave_gone`) or had stopped replicating (`slave_stalled`). The alert ignores a clean stop, and the degrade that is part of a failover. If the slave's host is down, [HostDown](HostDown.md) notifies instead.",
         affected="Sends waited for up to two seconds. Until the slave is in sync again, new messages have one copy and automatic failover is not possible.",
         steps=[
             f"{PAIR} With `ok`, the pair is healthy again.",
             "For `slave_stalled`, check the slave's disk with `broker-trio doctor --host` on its host.",
         ],
-        remedy=f"If the slave is still down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies automatically.",
+        remedy=f"If the slave is still down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies automatically. {IF_HOST_LOST}",
         history=REPORTS_OLD_EVENTS,
         **action_cases("degrade", "slave_gone"),
     ),

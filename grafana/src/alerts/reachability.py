@@ -17,6 +17,9 @@ MEMBERS = "brokertrio_ns_record_members"
 BY_PAIR = "by (cluster, broker_name)"
 # The master's own metrics may be behind the same firewall, so only nameservers are queried.
 BY_MOST = f"count {BY_PAIR} ({UNREACHABLE} > 15) * 2 > count {BY_PAIR} ({latest(UNREACHABLE)})"
+NAMESERVERS_UP = 'up{node_type="nameserver"}'
+NO_MAJORITY_UP = f"2 * sum by (cluster) ({NAMESERVERS_UP}) <= count by (cluster) ({NAMESERVERS_UP})"
+"""Every replica is cut off then, and the alerts on the nameservers or their hosts say why."""
 FIRST, SECOND = (f'{{{one},broker_name="a"}}' for one in (NAMESERVER, NAMESERVER_2))
 REACHABILITY = (
     AlertRule(
@@ -55,14 +58,14 @@ REACHABILITY = (
     AlertRule(
         name="ReplicaCutOff",
         severity="ticket",
-        expr="brokertrio_takeover_cut_off == 1",
+        expr=f"brokertrio_takeover_cut_off == 1 unless on (cluster) {NO_MAJORITY_UP}",
         wait="2m",
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} would not survive the loss of a replica",
         description="{{ $server }} is cut off from most nameservers, so it could not go on without the other replica. "
         + ASK_PAIR,
         dashboard="bt-ha",
         panel="Replicas that are cut off",
-        meaning="Most nameservers do not hear this replica, or they can connect to the other replica but not to this one.",
+        meaning="Most nameservers do not hear this replica, or they can connect to the other replica but not to this one. While no majority of them responds to the monitor either, [NameserverDown](NameserverDown.md) fires instead.",
         affected="None yet. If the other replica stops, restarts or fails, so do sends.",
         steps=[
             f"{PAIR} It names the connections that fail, and the nameservers that do not respond.",

@@ -185,7 +185,7 @@ def test_a_missed_scrape_changes_no_alert_of_an_event(event: str, tmp_path: Path
 
 
 def test_host_down_names_the_pairs_that_lost_a_replica(tmp_path: Path) -> None:
-    """Alertmanager needs that label to inhibit it. On h3 only the node exporter has stopped."""
+    """It inhibits the pairs' alerts by that label. On h3 only the node exporter has stopped."""
     series = {f'up{{cluster="c",job="node",host="h{n}",instance="h{n}"}}': FALLS for n in (1, 2, 3)}
     for pair, host, up in (("a", "h1", FALLS), ("b", "h1", FALLS), ("c", "h3", ALWAYS)):
         series[f'up{{cluster="c",node_type="broker",node_id="{pair}",host="{host}"}}'] = up

@@ -66,7 +66,8 @@ def test_inhibitions_name_alerts_that_there_are() -> None:
     """No alert inhibits itself, and no ticket inhibits a page."""
     severity = {alert.name: alert.severity for alert in ALERTS}
     for rule in yaml.safe_load(rendered())["inhibit_rules"]:
-        (sources,) = (re.findall(r'"(.*)"', one)[0].split("|") for one in rule["source_matchers"])
+        by_name = [one for one in rule["source_matchers"] if one.startswith("alertname")]
+        (sources,) = (re.findall(r'"(.*)"', one)[0].split("|") for one in by_name)
         (muted,) = (re.findall(r'"(.*)"', one)[0].split("|") for one in rule["target_matchers"])
         assert {*sources, *muted} <= severity.keys()
         assert not {*sources} & {*muted}
@@ -75,28 +76,14 @@ def test_inhibitions_name_alerts_that_there_are() -> None:
         assert "cluster" in rule["equal"]
 
 
-DEAD_HOSTS = {
-    "automatic master": ("PairTookOver", "BrokerSlaveDown", "PairDegraded"),
-    "automatic slave": ("PairWentOnAlone", "BrokerSlaveDown", "PairDegraded"),
-    "manual master": ("BrokerMasterDown",),
-    "synchronous slave": ("SendsRefusedNoSlave", "BrokerSlaveDown"),
-    "asynchronous slave": ("HostDown", "BrokerSlaveDown"),
-}
-"""What ran on the host beside a nameserver: the alert that notifies, and the pair's other ones."""
-
-
-def test_dead_host_notifies_once(alive: Alive) -> None:
-    """Alerts about another host and another pair are not inhibited."""
-    expected = set()
-    for number, (notifies, *others) in enumerate(DEAD_HOSTS.values()):
-        cluster, other = f"c{number}", f"other{number}"
-        for name in {notifies, *others, "HostDown", "TargetMissing", "NameserverDown"}:
-            alive.add(name, cluster=cluster, host=cluster)
-        alive.add("HostDown", cluster=cluster, node_id="b", host=other)
-        expected |= {f"{notifies}@{cluster}", f"HostDown@{other}"}
-        for name in ("TargetMissing", "BrokerSlaveDown"):
-            alive.add(name, cluster=cluster, node_id=name, host=f"{other}-up", instance=name)
-            expected.add(f"{name}@{other}-up")
+def test_dead_host_inhibits_nothing_about_another_host_or_pair(alive: Alive) -> None:
+    for name in ("HostDown", "TargetMissing", "NameserverDown", "BrokerSlaveDown"):
+        alive.add(name, host="dead")
+    alive.add("HostDown", node_id="b", host="other")
+    others = ("TargetMissing", "BrokerSlaveDown", "LearnerNotReady")
+    for name in others:
+        alive.add(name, node_id=name, host="up", instance=name)
+    expected = {"HostDown@dead", "HostDown@other", *(f"{name}@up" for name in others)}
 
     def notified() -> set[str]:
         return {key for key, state in alive.states().items() if state != "suppressed"}
