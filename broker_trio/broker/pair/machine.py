@@ -508,7 +508,7 @@ class Machine:
         epoch = self._next_epoch(request)
         # The floor is the oldest epoch whose members surely hold every acknowledged message. A
         # replica that has established nothing since then may lack some.
-        raises_floor = membership.min_copies == 1 or purpose in {"first", "restore"}
+        raises_floor = membership.min_copies == 1 or purpose in {"first", "drop", "restore"}
         return EpochRecord(
             epoch=epoch,
             members=membership.members,
