@@ -1,5 +1,5 @@
 ---
-# Makes the replica with broker_id 0 the master of each pair again, by switchovers. Nothing is lost.
+# Makes the replica with the lowest broker_id the master of each pair again, by switchovers. Nothing is lost.
 # -e to=broker-a/3 names another master for that replica's pair.
 - name: Failback
   hosts: nameservers

@@ -191,6 +191,7 @@
         preflight_all: >-
           {{ (hostvars | broker_trio.cluster.cluster_problems(groups))
              + (hostvars | broker_trio.cluster.first_deployment_problems(groups))
+             + ([] if preflight_restores | default(false) else hostvars | broker_trio.cluster.first_master_problems(groups))
              + ('grafana/rules' | broker_trio.cluster.shipped_path | broker_trio.cluster.missing_directories(groups))
              + ([bundle.problem] | select | list if wants_bundle else [])
              + (hostvars | broker_trio.cluster.floating_obstacles(ansible_play_hosts_all))

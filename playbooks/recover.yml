@@ -5,6 +5,7 @@
   ansible.builtin.import_playbook: preflight.yml
   vars:
     preflight_needs_all: every nameserver and replica must learn of the restored stores
+    preflight_restores: true
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
 
 - name: Plan the recovery
@@ -101,7 +102,9 @@
   become: true
   vars_files: [vars/cluster.yml]
   vars:
-    recover_mine: "{{ my_broker_instances | selectattr('name', 'in', recover_plan.backups) | selectattr('id', 'eq', 0) }}"
+    recover_firsts: >-
+      {{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | sort(attribute='id') | unique(case_sensitive=true, attribute='name') }}
+    recover_mine: "{{ recover_firsts | selectattr('name', 'in', recover_plan.backups) | selectattr('host', 'eq', inventory_hostname) }}"
   tags: [always] # without this play, the following ones would start empty stores
   tasks:
     - name: Give the hosts the bucket's settings
@@ -139,7 +142,7 @@
       vars:
         restore_pair: "{{ recover_backup.broker }}"
         restore_members: "{{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) | selectattr('name', 'eq', restore_pair) | list }}"
-        restore_first: "{{ restore_members | selectattr('id', 'eq', 0) | first }}"
+        restore_first: "{{ restore_members | min(attribute='id') }}"
         restore_reason: "recovered from {{ recover_backup.name }}"
         restore_end: "{{ recover_backup.end }}"
         restore_is_done: false

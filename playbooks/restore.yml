@@ -1,12 +1,13 @@
 ---
 # Restores a backup onto hosts without a store: -e pair=broker-a -e from=DIRECTORY, on the controller or,
 # with -e from_host=true, on the first member's host.
-# The first member gets the store, with a new identity, and the second member copies it from there.
+# The first member, by broker_id, gets the store with a new identity, and the second member copies it from there.
 # A backup with damaged messages is refused, unless -e accept_loss=true gives them up.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
   vars:
     preflight_needs_all: every nameserver and replica must learn of the restored store
+    preflight_restores: true
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
 
 - name: Check that the pair can be restored
@@ -18,7 +19,8 @@
   vars: &restore
     restore_staging: "/var/backups/broker-trio/restore-{{ pair | default('') }}"
     restore_is_on_host: "{{ from_host | default(false) | bool }}"
-    restore_first: "{{ pair_members | selectattr('id', 'eq', 0) | first }}"
+    restore_order: "{{ pair_members | sort(attribute='id') }}"
+    restore_first: "{{ restore_order | first }}"
     restore_reason: "restored from {{ from | default('') | basename }}, which ends at {{ restore_checked.manifest.end | default(0) }}"
     restore_is_done: "{{ hostvars[restore_first.host].restore_allowed.already | default(false) }}" # by an earlier run
   tags: [always]
@@ -84,7 +86,7 @@
       broker_trio.cluster.rmq_restore:
         data: "{{ broker_each.data }}"
         state: allowed
-      loop: "{{ my_pair_instances | rejectattr('id', 'eq', 0) }}"
+      loop: "{{ my_pair_instances | rejectattr('id', 'eq', restore_first.id) }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not restore_is_done
 
@@ -97,7 +99,7 @@
         msg: >-
           plan: {{ pair }} from {{ from }} (cluster {{ restore_checked.manifest.cluster }},
           {{ restore_checked.manifest.time }}, log {{ restore_checked.manifest.begin }} to
-          {{ restore_checked.manifest.end }}) onto {{ restore_first.host }}{{ ', copied by ' ~ pair_members[1].host if pair_members | length > 1 else '' }};
+          {{ restore_checked.manifest.end }}) onto {{ restore_first.host }}{{ ', copied by ' ~ restore_order[1].host if pair_members | length > 1 else '' }};
           messages stored after the backup are not restored
       run_once: true
 
@@ -213,7 +215,7 @@
 
     - name: Take over the backups in the bucket, if there is one
       ansible.builtin.import_tasks: tasks/claim_backups.yml
-      vars: {claim_instances: "{{ my_pair_instances | selectattr('id', 'eq', 0) }}"}
+      vars: {claim_instances: "{{ my_pair_instances | selectattr('id', 'eq', restore_first.id) }}"}
 
     - name: Show the result
       ansible.builtin.debug:

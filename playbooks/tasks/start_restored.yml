@@ -29,7 +29,7 @@
   run_once: true
   when: restore_members | length > 1
 
-- name: Promote the first member if the epoch record names lost replicas
+- name: Promote the first member if it cannot become the master by itself
   broker_trio.cluster.rmq_pair:
     nameservers: "{{ nameserver_addresses }}"
     program: "{{ broker_program }}"
@@ -44,14 +44,14 @@
     restore_members | length > 1 and not ansible_check_mode
     and restore_status.stdout | default('') | broker_trio.cluster.master_state(restore_first.replica) != 'own'
 
-- name: Promote the first member if the epoch record names lost replicas
+- name: Promote the first member if it cannot become the master by itself
   ansible.builtin.debug:
     msg: "{{ restore_first.replica }} would become master with accepted loss: {{ restore_reason }}"
   changed_when: true
   run_once: true
   when:
     - restore_members | length > 1 and ansible_check_mode and not restore_is_done
-    - restore_status.stdout | default('') | broker_trio.cluster.has_epoch_record
+    - restore_first.id > 0 or restore_status.stdout | default('') | broker_trio.cluster.has_epoch_record
 
 - name: Wait until the second member is in sync
   broker_trio.cluster.rmq_state:

@@ -65,7 +65,7 @@ def leave_connections(small: Fleet) -> None:
 
 
 MISTAKES = (
-    "broker broker-a needs exactly one broker_id 0, has 2 (0 on broker-a0, 0 on broker-a1)",
+    "the replicas of broker broker-a need different broker_ids; has 0 on broker-a0, 0 on broker-a1",
     "no broker_pair_key of at least 16 characters for pair broker-a on broker-a1",
     "broker-a0: unknown variable broker_mod, is it broker_mode?",
     "broker-a0: unknown key store.retention_hour in broker_settings, is it store.retention_hours?",

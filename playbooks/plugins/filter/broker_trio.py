@@ -160,6 +160,7 @@ FILTERS = (
     deletions.uncounted_deletions,
     preflight.bundle_facts,
     preflight.first_deployment_problems,
+    preflight.first_master_problems,
     preflight.is_new_cluster,
     preflight.missing_directories,
     preflight.preflight_notes,

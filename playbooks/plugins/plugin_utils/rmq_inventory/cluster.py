@@ -67,25 +67,29 @@ def misspelt(name: str, groups: Groups) -> str:
 
 
 def pair_problems(instances: Sequence[Instance]) -> list[str]:
-    """Report each broker name that is no single broker, pair or pair with a third replica."""
+    """Report each broker name that is no single broker, pair or pair with a third replica.
+
+    A pair may lack broker_id 0, since any of three replicas can be removed. A new one may not:
+    see `first_master_problems` in preflight.py.
+    """
     problems = []
     for name in sorted({each["name"] for each in instances}):
         members = [each for each in instances if each["name"] == name]
         where = ", ".join(f"{each['id']} on {each['host']}" for each in members)
-        masters = sum(each["id"] == 0 for each in members)
+        ids = sorted(each["id"] for each in members)
         if not name:
             hosts = ", ".join(each["host"] for each in members)
             problems.append(f"no broker_name on {hosts}: set one, such as broker_name: broker-a")
-        elif masters != 1:
-            problems.append(f"broker {name} needs exactly one broker_id 0, has {masters} ({where})")
-        elif len(members) > 2:
-            if sorted(each["id"] for each in members) != [0, 1, THIRD_ID]:
-                problems.append(
-                    f"broker {name} may have three replicas, with broker_id 0, 1 and 2; has {where}"
-                )
-        elif len({each["id"] for each in members}) != len(members):
+        elif len(ids) == 1 and ids != [0]:
             problems.append(
-                f"broker {name} needs one member, or two with different ids, has {where}"
+                f"broker {name} has one replica, which needs broker_id 0; has {where}. If it is "
+                "deployed, keep its broker_id and give it a second replica"
+            )
+        elif len(ids) == 2 and ids[0] == ids[1]:
+            problems.append(f"the replicas of broker {name} need different broker_ids; has {where}")
+        elif len(ids) > 2 and ids != [0, 1, THIRD_ID]:
+            problems.append(
+                f"broker {name} may have three replicas, with broker_id 0, 1 and 2; has {where}"
             )
     return problems
 

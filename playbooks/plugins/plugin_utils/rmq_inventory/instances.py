@@ -8,7 +8,8 @@ An instance is described by the dict of `instances_of`. It is called `<broker na
 where the replica id is the inventory's broker_id + 1. Two instances with one broker name are a
 pair, which may have a third replica with broker_id 2. In a new cluster, broker_id 0 is the master,
 1 the slave and 2 the learner. Failovers change these roles, so the inventory does not tell the
-present ones.
+present ones. Any of three replicas can be removed, so a pair's *first replica* is the one with the
+lowest broker_id.
 
 The other groups hold monitors, web consoles, gRPC proxies and canaries. A server's HTTP port is its
 own port + 2.

@@ -137,8 +137,9 @@ def master_state(text: str, replica: str) -> str:
 
     The result is "own" if it has. It is "other" if the nameservers' epoch records name another
     store as the master. After a restore that is a store which was lost, so the restored replica
-    cannot lead until the playbook promotes it. The result is "" while neither is known, and
-    tasks/start_restored.yml then polls again.
+    cannot lead until the playbook promotes it. Neither can it with "none": the nameservers do not
+    know the pair, and only broker_id 0 would create it. The result is "" while none of these is
+    known, and tasks/start_restored.yml then polls again.
     """
     view = view_of(text, replica.rpartition("/")[0])
     mine = next((each for each in view.replicas.values() if label(each) == replica), None)
@@ -146,6 +147,8 @@ def master_state(text: str, replica: str) -> str:
         return ""
     if mine.state in MASTER_STATES:
         return "own"
+    if mine.replica_id > 1 and stores.is_unknown_to_nameservers(view):
+        return "none"
     masters = {each.record.master for each in view.nameservers.values() if each.record}
     # `kept_of` gives the state that a replica keeps on disk, which includes its store id.
     return "other" if masters and kept_of(mine).store_id not in masters else ""
@@ -159,12 +162,17 @@ def switchover_masters(
     `text` is the status before the switchover. `from` and `to` are the replica names, and `old` and
     `new` add their hosts, for messages. The new master is the slave, unless `to` names a replica.
 
-    If no replica reports that it is the master (`last_master`), the result is from /1 to /2. That
-    guess is safe, because `broker-trio switchover` checks the roles itself before it acts.
+    If no replica reports that it is the master (`last_master`), the result is from the lowest id
+    to the next. That guess is safe, because `broker-trio switchover` checks the roles itself
+    before it acts.
     """
     view = view_of(text, pair, instances)
     master = view.last_master
-    old, new = (label(master), label_of_peer(master)) if master else (f"{pair}/1", f"{pair}/2")
+    if master:
+        old, new = label(master), label_of_peer(master)
+    else:
+        listed = sorted(each["replica"] for each in instances if each["name"] == pair)
+        old, new = listed[:2] if len(listed) > 1 else (f"{pair}/1", f"{pair}/2")
     if to == old:  # The command then finds that it is the master already, and changes nothing.
         old = new
     new = to or new
@@ -174,7 +182,7 @@ def switchover_masters(
 def failback_plan(
     results: Sequence[TaskResult], instances: Sequence[Instance], named: str = ""
 ) -> dict[str, list[Any]]:
-    """Plan failback.yml, which makes the replica with broker_id 0 the master of each pair again.
+    """Plan failback.yml, which makes the lowest broker_id the master of each pair again.
 
     It returns the `switchovers` to do, and in `obstacles` a line for each pair that cannot switch.
     `results` are those of `pair status`. `named` is a replica that is to lead its pair instead.

@@ -16,11 +16,12 @@ from typing import Any
 from ...module_utils.rmq_bundles import manifest_in, served
 from .bucket import backup_warnings
 from .cluster import misspelt
-from .failover import learner_warnings, survival_notes
+from .failover import learner_warnings, pairs_of, survival_notes
 from .hosts_down import down_notes
 from .instances import (
     OF_INSTANCES,
     SERVER_GROUPS,
+    THIRD_ID,
     Groups,
     HostVars,
     all_instances,
@@ -79,6 +80,25 @@ def is_new_cluster(hostvars: HostVars, hosts: Sequence[str]) -> bool:
     return all(known) and not any(facts["witness"] or facts["stores"] for facts in known)
 
 
+def first_master_problems(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Report each new pair without broker_id 0, the only replica that creates a pair by itself.
+
+    A pair is new if all its hosts were read, and none has its store.
+    """
+    problems = []
+    for name, replicas in pairs_of(hostvars, groups).items():
+        if any(each["id"] == 0 for each in replicas):
+            continue
+        read = [(each, facts_of(hostvars, each["host"])) for each in replicas]
+        if all(facts and each["data"] not in facts["stores_begun"] for each, facts in read):
+            where = ", ".join(f"{each['id']} on {each['host']}" for each in replicas)
+            problems.append(
+                f"broker {name} has no store yet, and would get no master without broker_id 0; has "
+                f"{where}. Give one replica broker_id 0, or run the playbook restore or recover"
+            )
+    return problems
+
+
 # -- cautions -------------------------------------------------------------------------------------
 
 
@@ -114,18 +134,17 @@ def cautions(hostvars: HostVars, groups: Groups) -> list[str]:
             texts += unread_keys(variables)
             texts += [PUBLIC_KEY] if variables.get("broker_pair_key") == EXAMPLE_KEY else []
         found += [(host, text) for text in texts]
-    # Of only two replicas, one with a broker_id above 1 copies the master but is never in sync.
     instances = all_instances(hostvars, groups["brokers"])
     names = [each["name"] for each in instances]
-    learners = [
-        f"broker {each['name']} needs broker_id 0 and 1, has {each['id']} on {each['host']}: "
-        "without both, it is never in sync, so a synchronous pair refuses all messages"
+    unusual_ids = [
+        f"broker {each['name']} has broker_id {each['id']} on {each['host']}: write 0, 1 or 2, "
+        "or the pair can never get a third replica"
         for each in instances
-        if each["id"] not in (0, 1) and names.count(each["name"]) < 3
+        if each["id"] not in (0, 1, THIRD_ID) and names.count(each["name"]) == 2
     ]
     lost = "" if groups.get("monitors") else misspelt("monitors", groups)
     groups_lost = [f"nothing is monitored: is group {lost} meant to be monitors?"] if lost else []
-    return per_mistake(found, groups) + learners + groups_lost
+    return per_mistake(found, groups) + unusual_ids + groups_lost
 
 
 def unread_keys(variables: Variables) -> list[str]:

@@ -26,7 +26,7 @@ def test_a_good_inventory_has_no_problems() -> None:
 def test_two_masters_are_found() -> None:
     """A pair has exactly one first master; the text says who claims it."""
     assert problems(pair_of(0, 0)) == [
-        "broker broker-a needs exactly one broker_id 0, has 2 (0 on a0, 0 on a1)"
+        "the replicas of broker broker-a need different broker_ids; has 0 on a0, 0 on a1"
     ]
 
 

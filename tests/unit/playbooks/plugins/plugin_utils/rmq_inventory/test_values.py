@@ -190,12 +190,12 @@ def test_the_examples_key_begins_no_cluster() -> None:
     assert refused in f.preflight_notes(hostvars, groups)
 
 
-def test_the_slave_of_a_pair_is_1() -> None:
-    """The pair follows any other number as a third replica; who runs with it is only warned."""
-    hostvars, groups = pair_of(0, 2)
+def test_an_id_above_2_is_noticed() -> None:
+    """Who runs with it is only warned."""
+    hostvars, groups = pair_of(0, 3)
     assert problems((hostvars, groups)) == []
     assert any(
-        "needs broker_id 0 and 1, has 2 on a1" in text
+        "has broker_id 3 on a1: write 0, 1 or 2" in text
         for text in f.preflight_notes(hostvars, groups)
     )
 
