@@ -5,7 +5,7 @@
   broker_trio.cluster.rmq_host:
     root: "{{ runtime_root | default('/opt/broker-trio') }}"
   delegate_to: "{{ candidate }}"
-  loop: "{{ ansible_play_hosts }}"
+  loop: "{{ [] if deployment_plan.is_settled | default(false) else ansible_play_hosts }}" # then every host can
   loop_control: {loop_var: candidate, break_when: [asker_read | broker_trio.cluster.can_query_cluster]}
   register: asker_read
   failed_when: false # the next host is tried

@@ -33,7 +33,7 @@ needs_own_node_exporter: "{{ not group_names | intersect(['nameservers', 'broker
 broker_program: "{{ runtime_root | default('/opt/broker-trio') }}/current/bin/broker-trio"
 # Not the link `current`: a unit with this program changes with the release, so that an upgrade restarts it.
 wanted_program: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio"
-asking_host: "{{ asker_read.results | broker_trio.cluster.query_host }}" # after tasks/find_asker.yml
+asking_host: "{{ asker_read.results | broker_trio.cluster.query_host if asker_read.results else ansible_play_hosts[0] }}" # after tasks/find_asker.yml
 read_asker: "{{ hostvars | broker_trio.cluster.read_query_host(ansible_play_hosts_all) }}" # after tasks/read_servers.yml
 my_floating: "{{ hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname) | list }}" # instances with a floating address
 cluster_is_secured: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.is_secured }}" # preflight checks that all hosts have the same modes

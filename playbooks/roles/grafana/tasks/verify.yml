@@ -1,13 +1,9 @@
 ---
 - name: Wait until the service responds
-  ansible.builtin.uri:
+  broker_trio.cluster.rmq_page:
     url: "{{ grafana_local_url }}/api/health"
-    validate_certs: false # the certificate is not for loopback, where nobody is in between
-    use_proxy: false
-  register: grafana_response
-  until: grafana_response.status == 200
-  retries: 120
-  delay: 1
+    python: "{{ host_now.facts.interpreter }}"
+    seconds: 120
   when: not ansible_check_mode
 
 # Grafana reads its setting only when it creates the account. This needs its database, so a first start.
