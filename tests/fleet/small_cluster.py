@@ -14,7 +14,7 @@ import json
 import os
 import re
 import signal
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -189,12 +189,11 @@ def workers_gone(directory: Path) -> None:
     wait_for(lambda: not workers_of(directory), "workers of killed runs to end", 60)
 
 
-def agree(dry_run: Play, play: Play) -> None:
+def agree(dry_run: Play, play: Play, but_for: Collection[str] = ()) -> None:
     """Assert that the run changed what check mode reported, and that the plan came first."""
-    only = {
-        "said, not done": sorted(dry_run.changed_tasks - play.changed_tasks),
-        "done, not said": sorted(play.changed_tasks - dry_run.changed_tasks),
-    }
+    said = {one for one in dry_run.changed_tasks if one[1] not in but_for}
+    done = {one for one in play.changed_tasks if one[1] not in but_for}
+    only = {"said, not done": sorted(said - done), "done, not said": sorted(done - said)}
     assert only == {"said, not done": [], "done, not said": []}
     for each in (dry_run, play):
         plan, change = PLAN.search(each.output), CHANGED.search(each.output)

@@ -15,6 +15,8 @@ from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 FIRST_PAIR = {"broker-a0": "broker-a-1", "broker-a1": "broker-a-2"}
+# Check mode writes no file, so another of these tasks may be the one that finds the old list.
+WRITE_THE_LIST = {"Give the list to the first servers", "grpc_proxy : Render configuration"}
 DECOMMISSION = {"pair": "broker-a", "decommission_abandon": [TOPIC]}  # No group reads the load.
 
 
@@ -46,7 +48,7 @@ def test_site_adds_hosts_as_check_mode_said_and_fails_no_send(small: Small) -> N
     for line in ("add broker-b/1 on broker-b0", "add the nameserver on ns2", "no server restarts"):
         assert f"plan: {line}" in dry_run.output
     assert {host for host, _ in dry_run.changed_tasks} >= {"ns2", "broker-b0", "broker-b1"}
-    agree(dry_run, play)
+    agree(dry_run, play, but_for=WRITE_THE_LIST)
     assert ("ns1", "Apply topics") in play.changed_tasks
     assert "clients keep their list of nameservers" in play.output
     assert started(small) == before
