@@ -28,12 +28,28 @@ pytestmark = pytest.mark.fleet
 LAB = MACHINES
 TICKET_S_MAX = 120
 KEPT = "bills"
+TICKETS_FILE = "/run/tickets"
+TICKET_DESK = f"""
+import http.server
+class Desk(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        with open("{TICKETS_FILE}", "ab") as tickets:
+            tickets.write(self.rfile.read(int(self.headers["Content-Length"])).strip() + b"\\n")
+        self.send_response(200)
+        self.end_headers()
+open("{TICKETS_FILE}", "a").close()
+http.server.HTTPServer(("127.0.0.1", 9998), Desk).serve_forever()
+"""
 
 
 @pytest.fixture(scope="module")
 def fleet(lab: Lab, bundle, tmp_path_factory) -> Iterator[ThreeHosts]:
     fleet = ThreeHosts(lab, bundle, tmp_path_factory.mktemp("three"))
     fleet.variables["topics"] += [{"name": KEPT, "queues": 1}]
+    webhook = {"url": "http://127.0.0.1:9998/", "send_resolved": False}
+    fleet.variables["alertmanager_ticket"] = {"webhook_configs": [webhook]}
+    fleet.shell("monitor1", 'printf %s "$1" > /run/desk.py', TICKET_DESK)
+    lab.execute("monitor1", "systemd-run", "--quiet", "python3", "/run/desk.py")
     fleet.play("site")
     yield fleet
     workers_gone(fleet.directory)
@@ -83,25 +99,21 @@ def lose_the_masters_host(fleet: ThreeHosts, name: str) -> tuple[str, float]:
 
 
 def list_tickets(fleet: ThreeHosts) -> list[dict[str, Any]]:
-    alerts = fleet.get(9093, "/api/v2/alerts", inhibited="false", silenced="false")
-    return [one for one in alerts if one["labels"].get("severity") == "ticket"]
+    """The first alert of each notification that Alertmanager has sent."""
+    lines = fleet.shell("monitor1", f"cat {TICKETS_FILE}").splitlines()
+    return [json.loads(line)["alerts"][0] for line in lines]
 
 
 def test_one_edit_and_one_run_replace_a_dead_host_without_a_restart(fleet: ThreeHosts) -> None:
     lost, lost_at = lose_the_masters_host(fleet, "a host is lost")
-
-    def list_hosts_down() -> list[dict[str, Any]]:
-        return [one for one in list_tickets(fleet) if one["labels"]["alertname"] == "HostDown"]
-
-    wait_for(lambda: bool(list_hosts_down()), "HostDown", lost_at + TICKET_S_MAX - time.monotonic())
+    wait_for(
+        lambda: bool(list_tickets(fleet)), "a ticket", lost_at + TICKET_S_MAX - time.monotonic()
+    )
     figure("ticket of a dead host", seconds=round(time.monotonic() - lost_at))
-    (ticket,) = list_hosts_down()
-    assert lost in ticket["annotations"]["summary"]
 
     survivors = [host for host in fleet.replicas if host != lost]
     before = fleet.read_process_ids(survivors)
     fleet.lab.add("node4", "spares")
-    assert [one["labels"]["alertname"] for one in list_tickets(fleet)] == ["HostDown"]
     with fleet.load("replace") as ledger:
         fleet.replace(lost, "node4")
         dry_run, play = type_the_page(fleet)
@@ -113,6 +125,9 @@ def test_one_edit_and_one_run_replace_a_dead_host_without_a_restart(fleet: Three
     )
     assert fleet.program("status", "--no-groups").splitlines()[-1].startswith("healthy")
     assert fleet.play("site").changed_tasks == set()
+    tickets = list_tickets(fleet)
+    assert [one["labels"]["alertname"] for one in tickets] == ["HostDown"]
+    assert lost in tickets[0]["annotations"]["summary"]
 
 
 def test_a_second_host_is_lost_and_its_interrupted_replacement_is_repeated(
