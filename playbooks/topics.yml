@@ -9,6 +9,9 @@
   vars:
     declared_topics: "{{ topics | default([]) | broker_trio.cluster.normalized_entries('topics') }}"
     declared_groups: "{{ groups_of_consumers | default([]) | broker_trio.cluster.normalized_entries('groups_of_consumers') }}"
+    applying_host: >-
+      {{ hostvars | broker_trio.cluster.query_host_of_preflight(ansible_play_hosts) if host_now is defined
+         else lookup('ansible.builtin.vars', 'asking_host') }}
   tags: [topics]
   tasks:
     - name: End here if the inventory declares none
@@ -20,6 +23,7 @@
 
     - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
+      when: host_now is not defined # in site.yml, preflight has read the hosts
 
     - name: Fail if an entry has a mistake, or no pair fits a topic
       ansible.builtin.assert:
@@ -48,7 +52,7 @@
         even_with_messages: "{{ must_compare_all | default(false) }}"
         upgrading: "{{ brings_release | default(false) }}"
       when: declared_topics | length > 0
-      delegate_to: "{{ asking_host }}"
+      delegate_to: "{{ applying_host }}"
       run_once: true
 
     - name: Apply consumer groups
@@ -61,6 +65,6 @@
         even_with_messages: "{{ must_compare_all | default(false) }}"
         upgrading: "{{ brings_release | default(false) }}"
       when: declared_groups | length > 0
-      delegate_to: "{{ asking_host }}"
+      delegate_to: "{{ applying_host }}"
       run_once: true
       register: applied_groups

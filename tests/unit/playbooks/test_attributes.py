@@ -11,7 +11,7 @@ from broker_trio.model.group import PAUSED_SINCE
 from broker_trio.model.settings.attribute_values import GROUP_VALUES, TOPIC_VALUES
 from tests.unit.cli.live import Live, live
 from tests.unit.playbooks.attributes import declare_all_attributes
-from tests.unit.playbooks.modules import OnCluster, run
+from tests.unit.playbooks.modules import NS, OnCluster, run
 from tests.unit.playbooks.playbooks import filters
 from tests.unit.playbooks.tasks import find_task
 
@@ -33,7 +33,9 @@ def apply(
     """Run the task of topics.yml for one entry of the inventory."""
     field = "broker_trio.cluster.rmq_apply"
     task = find_task("topics.yml", TASKS[variable], field)
-    params = task.evaluate(field, {variable: [entry], "hostvars": {}, "groups": {}})
+    # The example inventory has other brokers.
+    given = {variable: [entry], "groups": {}, "nameserver_addresses": NS}
+    params = task.evaluate(field, given)
     del params["program"]
     return run("rmq_apply", OnCluster(cluster, check_mode=check_mode, **params | more))
 

@@ -53,6 +53,11 @@ def query_host(results: Sequence[TaskResult]) -> str:
     return str(max(results, key=fitness)["candidate"])
 
 
+def query_host_of_preflight(hostvars: HostVars, hosts: Sequence[str]) -> str:
+    """Like `query_host`, by what preflight has read. That saves reading a host again."""
+    return query_host([{**hostvars[host]["host_now"], "candidate": host} for host in hosts])
+
+
 # -- decommission and destroy ---------------------------------------------------------------------
 
 

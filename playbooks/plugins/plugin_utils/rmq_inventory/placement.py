@@ -21,6 +21,7 @@ from jinja2.exceptions import UndefinedError
 
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.words import read_boolean
+from broker_trio.model.settings.declared_entries import read_topics
 from broker_trio.model.settings.placement import (
     NO_TOPIC_RETENTION,
     BrokerRetention,
@@ -34,8 +35,7 @@ from broker_trio.store.config import StoreConfig
 from .hosts_down import down_hosts
 from .instances import Groups, HostVars, declared_of
 from .messages import playbook_command
-from .topics import normalized_entries
-from .variables import Variables, option
+from .variables import Variables, option, read_trees
 
 DEFAULT_HOURS = StoreConfig().retention_hours
 NOT_SHARED = ("broker_data", "broker_address", "broker_balancer")
@@ -82,10 +82,6 @@ def pair_retentions(hostvars: HostVars, groups: Groups) -> dict[str, BrokerReten
     return found
 
 
-def reserved_brokers(hostvars: HostVars, groups: Groups) -> list[str]:
-    return [name for name, one in pair_retentions(hostvars, groups).items() if one.is_reserved]
-
-
 def retention_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     """Pairs whose replicas differ in broker_retention or broker_reserved."""
     by_name: dict[str, dict[str, Any]] = {}
@@ -98,17 +94,6 @@ def retention_problems(hostvars: HostVars, groups: Groups) -> list[str]:
         for name, hosts in by_name.items()
         if any(settings != next(iter(hosts.values())) for settings in hosts.values())
     ]
-
-
-def _is_absent(topic: Mapping[str, Any]) -> bool:
-    return str(topic.get("state", "")).lower() == "absent"
-
-
-def topic_retention_hours(topic: Mapping[str, Any]) -> int:
-    """The retention of one of the inventory's topics, or `NO_TOPIC_RETENTION`. Raises `ValueError`."""
-    if "retention" not in topic or _is_absent(topic):
-        return NO_TOPIC_RETENTION
-    return read_retention(topic["retention"])
 
 
 def expected_brokers(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
@@ -126,12 +111,12 @@ def _find_unplaced(hostvars: HostVars, groups: Groups) -> dict[str, int]:
     """The retentions of the topics that no pair of the inventory may take, by name."""
     try:
         variables = hostvars[groups["nameservers"][0]]
-        topics = normalized_entries(variables.get("topics"), "topics")
+        topics = read_topics(read_trees(variables.get("topics") or []))
         pairs = pair_retentions(hostvars, groups)
     except (ValueError, UndefinedError):
         return {}  # Preflight reports what cannot be read.
-    present = (topic for topic in topics if not _is_absent(topic))
-    retentions = {topic["name"]: topic_retention_hours(topic) for topic in present}
+    present = (topic for topic in topics if topic.state == "present")
+    retentions = {topic.name: topic.retention_hours or NO_TOPIC_RETENTION for topic in present}
     return {name: hours for name, hours in retentions.items() if not place_topic(hours, pairs)}
 
 

@@ -72,7 +72,9 @@ def test_the_lines_of_the_error_make_a_valid_inventory() -> None:
     for host, variables in yaml.safe_load(lines).items():
         hostvars[host] |= variables
     assert f.placement_problems(hostvars, groups) == f.cluster_problems(hostvars, groups) == []
-    assert f.reserved_brokers(hostvars, groups) == ["keep-30d"]
+    assert [one["name"] for one in f.expected_brokers(hostvars, groups) if one["reserved"]] == [
+        "keep-30d"
+    ]
 
 
 @pytest.mark.parametrize(

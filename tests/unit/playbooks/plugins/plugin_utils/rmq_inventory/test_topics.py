@@ -132,3 +132,13 @@ def test_summary_names_a_group_that_stays_paused() -> None:
     assert [line for line in summary if "paused" in line] == [
         "warning: group odd|h stays paused: broker-trio group resume 'odd|h'"
     ]
+
+
+def test_site_applies_topics_on_a_host_that_preflight_has_found_deployed() -> None:
+    deployed = {"facts": {"release": "0.14.0-aa", "security": {"programs": {"nameserver": {}}}}}
+    given = {
+        "hostvars": {"new": {"host_now": {"facts": {}}}, "old": {"host_now": deployed}},
+        "ansible_play_hosts": ["new", "old"],
+    }
+    task = find_task("topics.yml", "Apply topics", "delegate_to")
+    assert task.evaluate("delegate_to", given) == "old"
