@@ -251,7 +251,7 @@ SCRIPT_COUNT = len(SCRIPTS)
 SEEDS_MAX = 20
 
 BUGS: list[tuple[Patch, str, int]] = [
-    (skips_the_epoch_fsync, "pair_power", 0),
+    (skips_the_epoch_fsync, "pair_power", 22),
     (acks_before_it_wrote, "pair_power", 0),
     (accepts_an_old_epoch, "pair_mistakes", 0),
     (merges_offsets_by_last_writer, "pair_kill", 0),
