@@ -1,9 +1,16 @@
 """A running pair with manual failover takes new lists in a safe order, or says why they wait."""
 
+import random
+
 import pytest
 import trio
+from msgspec.structs import replace
 
+from broker_trio.broker.pair.machine import EpochRequest
+from broker_trio.broker.pair.role import Claim
 from broker_trio.model.errors import Refused
+from broker_trio.model.pair import Epoch
+from broker_trio.sim.disk import SimDisk
 from tests.unit.broker.pair.cluster import NameserverNode, wait_for
 
 A, B, C, D = (f"ns{number}:9876" for number in range(4))
@@ -145,3 +152,62 @@ async def test_a_lone_nameserver_without_records_learns_once_it_has_others(autoj
     await trio.sleep(LEARNT_S)
     assert new.service.take_others([A, B]) == ""
     await wait_for(lambda: not new.service.epoch_table.forgot)
+
+
+async def test_a_confirmation_from_before_the_step_does_not_count(autojump_clock, found):
+    await trio.sleep(2)
+    found.cluster.down.add(B)
+    await trio.sleep(0.1)
+    assert "do not confirm it" in await found.a.lists.take_nameservers((A, B))
+
+
+async def test_a_removed_slave_may_not_attach_or_be_restored(autojump_clock, found):
+    found.cluster.down.add(NEW_PEER)
+    await found.send_action(found.a, "degrade")
+    await found.until(found.a, "owner")
+    assert await found.a.lists.take_peers((NEW_PEER,)) == ""
+    removed = found.b.replica
+    claim = Claim(removed.store_id, removed.established, removed.epoch, 0, 0)
+    assert "removed" in found.a.replica.refuse_attach(claim)
+    with pytest.raises(Refused, match="removed"):
+        await found.send_action(found.a, "restore", follower=removed.store_id)
+
+
+async def test_the_slave_keeps_a_third_replica_until_its_master_has_removed_it(
+    autojump_clock, found
+):
+    found.cluster.down.add(NEW_PEER)
+    assert await found.a.lists.take_peers((found.b.address, NEW_PEER)) == ""
+    assert await found.b.lists.take_peers((found.a.address, NEW_PEER)) == ""
+    assert "the master must take it first" in await found.b.lists.take_peers((found.a.address,))
+    assert await found.a.lists.take_peers((found.b.address,)) == ""
+    assert await found.b.lists.take_peers((found.a.address,)) == ""
+
+
+async def test_the_only_replica_that_could_give_the_second_copy_stays_listed(autojump_clock, found):
+    """The master is between the two records of a replacement."""
+    found.cluster.down.add(NEW_PEER)
+    found.a.replica.chosen_learner = "f" * 32
+    await found.a.replica.propose(EpochRequest("drop"))
+    await trio.sleep(2)
+    assert "is replacing its in-sync slave" in await found.a.lists.take_peers((NEW_PEER,))
+
+
+async def test_a_replica_follows_no_master_of_an_earlier_epoch(autojump_clock, found):
+    await step([found.a], (A, B))
+    found.streaming = False
+    newer = replace(found.a.replica.machine.current, epoch=Epoch(9, "f" * 32))
+    newer = replace(newer, members=("f" * 32,), prev=found.a.replica.epoch)
+    assert await found.b.replica.accept_record(newer) == ""
+    assert "needs a master" in await found.b.lists.take_nameservers((A, B))
+
+
+async def test_a_store_that_never_was_in_a_pair_takes_any_list(autojump_clock, found):
+    """Otherwise a mistake in its first file would need a restart."""
+    found.a.kill()
+    found.b.kill()
+    found.b.disk = SimDisk(random.Random(3))
+    found.b.start(found.nursery)
+    await step([found.b], (A,))
+    found.cluster.down.add(NEW_PEER)
+    assert await found.b.lists.take_peers((NEW_PEER,)) == ""
