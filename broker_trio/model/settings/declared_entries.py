@@ -31,7 +31,7 @@ VARIABLES: Final[dict[Kind, str]] = {"topic": "topics", "group": "groups_of_cons
 """The names of the lists in an inventory."""
 
 
-class Entry(msgspec.Struct, frozen=True, kw_only=True):
+class DeclaredEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The keys of both kinds. In `attributes`, None removes one, and those not named stay."""
 
     name: str
@@ -40,7 +40,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     attributes: dict[str, str | None] = {}
 
 
-class TopicEntry(Entry, frozen=True, kw_only=True):
+class TopicEntry(DeclaredEntry, frozen=True, kw_only=True):
     """A declared topic. Without `retention`, it keeps the one that it has."""
 
     queues: int = 8
@@ -66,7 +66,7 @@ class TopicEntry(Entry, frozen=True, kw_only=True):
         return None if self.retention is None else read_retention(self.retention)
 
 
-class GroupEntry(Entry, frozen=True, kw_only=True):
+class GroupEntry(DeclaredEntry, frozen=True, kw_only=True):
     """A declared group. Without `filter_wait` or `lite_parent`, it keeps the one that it has."""
 
     retries: int = 16
@@ -139,7 +139,7 @@ def _read_attributes(value: object) -> dict[str, object]:
     return dict(value) if isinstance(value, Mapping) else {}
 
 
-STRUCTS: Final[dict[Kind, type[Entry]]] = {"topic": TopicEntry, "group": GroupEntry}
+STRUCTS: Final[dict[Kind, type[DeclaredEntry]]] = {"topic": TopicEntry, "group": GroupEntry}
 READERS: Final[dict[str, Callable[[Any], object]]] = {
     "name": _read_text,
     "state": partial(_read_choice, {"present", "absent"}),

@@ -3,7 +3,7 @@
     read every broker once ─▶ a `Change` for each entry that differs ─▶ count the loss of each
                            ─▶ refuse them all, or make them one by one
 
-An *entry* declares one topic or group (model/settings/declared_entries.py). An *expected* broker is
-one that the caller knows from elsewhere, as a playbook does from its inventory. A dry run plans for
-it even if it does not run yet, and any other run is incomplete without it.
+Each entry declares one topic or group (model/settings/declared_entries.py). The caller may expect a
+broker that it knows from elsewhere, as a playbook does from its inventory. A dry run plans for that
+broker even if it does not run yet, and any other run is incomplete without it.
 """

@@ -8,7 +8,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.guard import NOT_COUNTED, Loss, LossRefused
 from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.admin.problems import listed
-from broker_trio.model.settings.declared_entries import Entry, TopicEntry
+from broker_trio.model.settings.declared_entries import DeclaredEntry, TopicEntry
 from broker_trio.ops.actions.consent import UNCOUNTED_ADVICE, Consent, attempt
 from broker_trio.ops.errors import SafetyRefusal
 
@@ -33,7 +33,7 @@ class Change:
     `make` sends it, or only counts its loss. `check_losses` puts that count into `refusal`.
     """
 
-    entry: Entry
+    entry: DeclaredEntry
     before: dict[str, Settings]
     after: dict[str, Settings]
     make: "Callable[[Admin, Consent], Awaitable[object]]"
