@@ -11,6 +11,6 @@ The playbooks read the hosts, show the plan, and carry it out in this order:
 3. That list changes, by one nameserver in each *step* (nameserver_steps.py).
 4. Servers restart one at a time, if they need something that only a start applies (restarts.py).
 
-A server *leaves* if the inventory no longer has it. It *moves* if its host keeps it, with its data,
-at another address.
+A server *leaves* if the inventory no longer has it. One that its host keeps, with its data, at
+another address is said to move.
 """

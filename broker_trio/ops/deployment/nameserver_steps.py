@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from broker_trio.ops.deployment.servers import DeployedServer, Kind, Survey, of_kind
+from broker_trio.ops.deployment.servers import DeployedServer, HostSurvey, Kind, of_kind
 
 
 class NameserverStep(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,7 +31,7 @@ class NameserverStep(msgspec.Struct, frozen=True, kw_only=True):
     leaving: str = ""
 
 
-def list_wanted_nameservers(survey: Survey) -> tuple[str, ...]:
+def list_wanted_nameservers(survey: HostSurvey) -> tuple[str, ...]:
     return tuple(one.address for one in of_kind(survey.inventory, "nameserver"))
 
 
@@ -44,7 +44,7 @@ def list_lists(server: DeployedServer) -> set[frozenset[str]]:
     return found
 
 
-def _list_deciding(survey: Survey) -> list[DeployedServer]:
+def _list_deciding(survey: HostSurvey) -> list[DeployedServer]:
     """Return the servers whose lists count. Only brokers count majorities, so those come first."""
     keys = {one.key for one in survey.wanted}
     staying = [one for one in survey.deployed if one.key in keys]
@@ -53,7 +53,7 @@ def _list_deciding(survey: Survey) -> list[DeployedServer]:
     return running or brokers or of_kind(staying, "nameserver")
 
 
-def find_first_list(survey: Survey) -> tuple[str, ...]:
+def find_first_list(survey: HostSurvey) -> tuple[str, ...]:
     """Return the list that all servers get before the steps.
 
     After an interrupted step they have two. Either is safe, so this is the one nearer to the goal.
@@ -64,13 +64,33 @@ def find_first_list(survey: Survey) -> tuple[str, ...]:
     return _in_order(nearest, wanted)
 
 
+def _is_serving(survey: HostSurvey, address: str) -> bool:
+    """Whether a nameserver responds during the steps. One that moves has stopped before them."""
+    return survey.find_responding(address) is not None and address not in _list_moving(survey)
+
+
+def _list_moving(survey: HostSurvey) -> list[str]:
+    """Return the former addresses of the nameservers that move."""
+    wanted = of_kind(survey.wanted, "nameserver")
+    return [
+        deployed.address
+        for one in wanted
+        if (deployed := survey.find_deployed(one)) and deployed.address != one.address
+    ]
+
+
 def _in_order(addresses: frozenset[str], wanted: Sequence[str]) -> tuple[str, ...]:
     """Sort as the inventory does, so that the last step writes the files that it asks for."""
     return (*(one for one in wanted if one in addresses), *sorted(addresses.difference(wanted)))
 
 
 def _make_step(
-    addresses: frozenset[str], survey: Survey, text: str, *, joining: str = "", leaving: str = ""
+    addresses: frozenset[str],
+    survey: HostSurvey,
+    text: str,
+    *,
+    joining: str = "",
+    leaving: str = "",
 ) -> NameserverStep:
     # A nameserver that loses its disk meanwhile must copy from enough others for both lists. That
     # holds if the nameservers have the list of odd length while the brokers change.
@@ -89,7 +109,7 @@ def _make_step(
     )
 
 
-def list_steps(survey: Survey) -> list[NameserverStep]:
+def list_steps(survey: HostSurvey) -> list[NameserverStep]:
     """Return the steps from `find_first_list` on; none if every server has the inventory's list."""
     wanted = of_kind(survey.inventory, "nameserver")
     goal = list_wanted_nameservers(survey)
@@ -101,12 +121,10 @@ def list_steps(survey: Survey) -> list[NameserverStep]:
     if any(list_lists(server) != {listed} for server in _list_deciding(survey)):
         steps.append(_make_step(listed, survey, "finish an interrupted change of the nameservers"))
     gone = listed.union(leaving).difference(goal)
-    for address in sorted(gone, key=lambda one: (survey.find_responding(one) is not None, one)):
+    for address in sorted(gone, key=lambda one: (_is_serving(survey, one), one)):
         listed -= {address}
         host = leaving.get(address, "")
-        text = f"remove the nameserver {address}, " + (
-            f"and stop it on {host}" if host else "which does not respond"
-        )
+        text = f"remove the nameserver {address}, {_describe_fate(survey, address, host)}"
         steps.append(_make_step(listed, survey, text, leaving=host))
     for server in wanted:
         if server.address not in listed:
@@ -115,7 +133,13 @@ def list_steps(survey: Survey) -> list[NameserverStep]:
     return steps
 
 
-def list_step_problems(survey: Survey) -> Iterator[str]:
+def _describe_fate(survey: HostSurvey, address: str, host: str) -> str:
+    if host:
+        return f"and stop it on {host}"
+    return "which moves" if address in _list_moving(survey) else "which does not respond"
+
+
+def list_step_problems(survey: HostSurvey) -> Iterator[str]:
     """Yield why the steps could lose a majority, or an epoch record, and what to do instead."""
     first = frozenset(find_first_list(survey))
     for server in _list_deciding(survey):
@@ -132,11 +156,17 @@ def list_step_problems(survey: Survey) -> Iterator[str]:
         if one.address in first and survey.find_staying(one) is None
     }
     lost = {one for one in first - goal if survey.find_responding(one) is None}
+    moving = first.intersection(_list_moving(survey))
     if lost and 2 * len(lost | empty) > len(first):
         yield (
             f"{len(lost | empty)} of the {len(first)} nameservers are lost, and the others may "
             "lack the newest epoch record of a pair: start them, or see 'Most hosts are lost' in "
             "docs/operating/recover.md"
+        )
+    elif moving and 2 * len(lost | empty | moving) > len(first) and first & goal:
+        yield (
+            f"{len(lost | empty | moving)} of the {len(first)} nameservers would be down, and the "
+            "others are no majority: move one nameserver in each run"
         )
     elif not first & goal:
         yield (

@@ -20,22 +20,23 @@ from broker_trio.ops.deployment.replica_changes import (
     describe_removed_broker,
     find_master_to_degrade,
     is_moving,
+    list_awaited,
     list_pair_changes,
     list_replica_problems,
 )
 from broker_trio.ops.deployment.restarts import Restart, list_restart_problems, list_restarts
 from broker_trio.ops.deployment.servers import (
+    WITH_DATA,
     DeployedServer,
+    HostSurvey,
     Kind,
     Server,
-    Survey,
     Target,
     make_target,
 )
 from broker_trio.ops.status.answer import ServerStatus
 
 ALL_KINDS: Final[tuple[Kind, ...]] = get_args(Kind)
-WITH_DATA: Final = ("nameserver", "broker")
 NOTHING_RESTARTS: Final = "no server restarts, no master moves, and sends do not pause"
 
 
@@ -74,13 +75,13 @@ class DeploymentPlan(msgspec.Struct, frozen=True, kw_only=True):
     is_settled: bool
 
 
-def list_known_nameservers(survey: Survey) -> list[str]:
+def list_known_nameservers(survey: HostSurvey) -> list[str]:
     """Return the nameservers to ask for the status: all that a deployed server has heard of."""
     lists = (each for server in survey.deployed for each in list_lists(server))
     return sorted({address for each in lists for address in each})
 
 
-def list_unread_servers(survey: Survey) -> list[ServerStatus]:
+def list_unread_servers(survey: HostSurvey) -> list[ServerStatus]:
     """Return the servers that leave and still respond, but whose hosts have not been read.
 
     Others may run beside the cluster, such as a proxy in a container, and are none of its business.
@@ -96,7 +97,7 @@ def list_unread_servers(survey: Survey) -> list[ServerStatus]:
     ]
 
 
-def make_restart_plan(survey: Survey, kinds: Sequence[Kind]) -> DeploymentPlan:
+def make_restart_plan(survey: HostSurvey, kinds: Sequence[Kind]) -> DeploymentPlan:
     """Plan the restart of all servers of these kinds, with the files that they have."""
     restarts = list_restarts(survey, kinds, is_forced=True)
     return DeploymentPlan(
@@ -116,7 +117,7 @@ def make_restart_plan(survey: Survey, kinds: Sequence[Kind]) -> DeploymentPlan:
 
 
 def make_plan(
-    survey: Survey, kinds: Sequence[Kind] = ALL_KINDS, *, is_whole: bool = True
+    survey: HostSurvey, kinds: Sequence[Kind] = ALL_KINDS, *, is_whole: bool = True
 ) -> DeploymentPlan:
     """Plan a deployment of these kinds of servers. One that leaves out a part removes no server."""
     steps = list_steps(survey)
@@ -151,8 +152,8 @@ def make_plan(
         stops=[_make_stop(survey, one) for one in stopping],
         nameservers=find_first_list(survey),
         steps=steps,
-        changed_pairs=[one.name for one in changes if one.staying and one.staying[0].peers],
-        new_pairs=[one.name for one in changes if one.staying and not one.staying[0].peers],
+        changed_pairs=[one.name for one in changes if one.staying and one.staying[0].is_paired],
+        new_pairs=_list_new_pairs(survey) if "broker" in kinds else [],
         to_degrade=[make_target(master, ()) for master in masters if master],
         lost_proxies=lost_proxies,
         with_wanted_settings=[one.address for one in survey.wanted if _has_settings(survey, one)],
@@ -161,14 +162,19 @@ def make_plan(
     )
 
 
-def _has_settings(survey: Survey, wanted: Server) -> bool:
+def _list_new_pairs(survey: HostSurvey) -> list[str]:
+    paired = (survey.find_staying(one) for one in survey.wanted if one.peers)
+    return sorted({one.broker_name for one in paired if one and not one.is_paired})
+
+
+def _has_settings(survey: HostSurvey, wanted: Server) -> bool:
     deployed = survey.find_staying(wanted)
     if deployed is None or deployed.in_force is None or deployed.settings != wanted.settings:
         return False
     return not deployed.in_force.pending_reload and not deployed.in_force.pending_restart
 
 
-def _list_other_stops(survey: Survey) -> list[DeployedServer]:
+def _list_other_stops(survey: HostSurvey) -> list[DeployedServer]:
     """Return what leaves or moves, except replicas, and nameservers that leave in a step."""
     wanted = {one.key: one.address for one in survey.wanted}
     hosts = {one.host for one in survey.inventory}
@@ -180,7 +186,7 @@ def _list_other_stops(survey: Survey) -> list[DeployedServer]:
     ]
 
 
-def _list_lost_proxies(survey: Survey) -> list[str]:
+def _list_lost_proxies(survey: HostSurvey) -> list[str]:
     """Return the silent proxies that have left the inventory. Nameservers would list them on."""
     wanted = {one.address for one in survey.inventory}
     return [
@@ -193,12 +199,12 @@ def _list_lost_proxies(survey: Survey) -> list[str]:
     ]
 
 
-def _was_ours(survey: Survey, address: str) -> bool:
+def _was_ours(survey: HostSurvey, address: str) -> bool:
     return host_of(address).strip("[]") in survey.former_hosts
 
 
 def _describe_unwanted(
-    survey: Survey, kinds: Sequence[Kind], stopping: Sequence[DeployedServer]
+    survey: HostSurvey, kinds: Sequence[Kind], stopping: Sequence[DeployedServer]
 ) -> Iterator[str]:
     """A proxy or a canary on a host that stays is removed last, when new ones have started."""
     keys = {one.key for one in (*survey.wanted, *stopping)}
@@ -207,20 +213,18 @@ def _describe_unwanted(
             yield f"remove {server.title}"
 
 
-def _make_stop(survey: Survey, server: DeployedServer) -> Stop:
+def _make_stop(survey: HostSurvey, server: DeployedServer) -> Stop:
     """A replica that does not respond is stopped without a check, since its pair has lost it."""
     peers = server.peers if survey.find_responding(server.address) else ()
-    replicas = {one.address for one in survey.list_replicas(server.broker_name)}
-    staying = [address for address in peers if address in replicas]
     return Stop(
         server=make_target(server, peers),
         is_moving=is_moving(survey, server),
-        awaited=staying if len(staying) > 1 else [],
+        awaited=list_awaited(survey, server),
     )
 
 
 def _describe_starts(
-    survey: Survey, kinds: Sequence[Kind], steps: Sequence[NameserverStep]
+    survey: HostSurvey, kinds: Sequence[Kind], steps: Sequence[NameserverStep]
 ) -> Iterator[str]:
     """Yield a line for each server that the roles start, unless it has one as a replica or step."""
     joining = {step.joining for step in steps}
@@ -237,7 +241,7 @@ def _describe_starts(
 
 
 def _list_problems(
-    survey: Survey,
+    survey: HostSurvey,
     steps: Sequence[NameserverStep],
     changes: Sequence[PairChange],
     restarts: Sequence[Restart],
@@ -272,21 +276,27 @@ def _list_problems(
 def _has_new_peer(change: PairChange) -> bool:
     """A single broker restarts to become a pair, so it needs no list while it runs."""
     new = {one.address for one in change.joining}
-    return any(one.peers and not new <= set(one.peers) for one in change.staying)
+    return any(one.is_paired and not new <= set(one.peers) for one in change.staying)
 
 
-def _require_live_lists(survey: Survey, server: DeployedServer) -> Iterator[str]:
+def _require_live_lists(survey: HostSurvey, server: DeployedServer) -> Iterator[str]:
     if server.in_force is None:
         yield (
             f"{server.title} does not report its lists of nameservers and peers, so it cannot take "
             "new ones. If it runs 0.13.0, upgrade first, or change the hosts with the playbooks of "
             "0.13.0"
         )
-    if any(one.release != server.release for one in survey.wanted if one.key == server.key):
+    (wanted,) = (one for one in survey.wanted if one.key == server.key)
+    if wanted.release != server.release:
         yield "the release and the hosts would both change: run the playbook site first"
+    if wanted.http != server.http:  # The run asks that address whether the lists are in force.
+        yield (
+            f"the HTTP address of {server.title} and the hosts would both change: make these "
+            "changes in separate runs"
+        )
 
 
-def _describe_unread(survey: Survey, server: ServerStatus) -> str:
+def _describe_unread(survey: HostSurvey, server: ServerStatus) -> str:
     if server.kind == "broker" and not survey.list_replicas(server.broker_name):
         return describe_removed_broker(server.broker_name)
     return (

@@ -6,12 +6,9 @@ another replica has that place, so the order within a pair needs no plan.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final
 
-from broker_trio.ops.deployment.restarts import describe_loss_of_a_replica
-from broker_trio.ops.deployment.servers import DeployedServer, Server, Survey, of_kind
-
-MEMBER_ROLES: Final = ("master", "slave")
+from broker_trio.ops.deployment.restarts import MEMBER_ROLES, describe_loss_of_a_replica
+from broker_trio.ops.deployment.servers import DeployedServer, HostSurvey, Server, of_kind
 
 
 @dataclass(frozen=True)
@@ -19,7 +16,7 @@ class PairChange:
     """How the replicas of one broker name change.
 
     `stopping` leave or move, and their hosts were read. `lost` are the addresses of the others that
-    the staying replicas still have as peers.
+    the staying and moving replicas still have as peers.
     """
 
     name: str
@@ -33,19 +30,20 @@ class PairChange:
         return [*(one.address for one in self.stopping), *self.lost]
 
 
-def list_pair_changes(survey: Survey) -> list[PairChange]:
+def list_pair_changes(survey: HostSurvey) -> list[PairChange]:
     """Return a change for each broker name whose replicas differ from the inventory's."""
     brokers = of_kind((*survey.inventory, *survey.deployed), "broker")
     changes = (_compare(survey, name) for name in sorted({one.broker_name for one in brokers}))
     return [one for one in changes if one.joining or one.leaving_addresses]
 
 
-def _compare(survey: Survey, name: str) -> PairChange:
+def _compare(survey: HostSurvey, name: str) -> PairChange:
     replicas = survey.list_replicas(name)
     wanted = [one for one in replicas if one in survey.wanted]
     staying = [deployed for one in wanted if (deployed := survey.find_staying(one))]
     stopping = [one for one in survey.deployed if one.broker_name == name and one not in staying]
-    peers = {peer for one in staying for peer in _list_peers(one)}
+    keeping = [*staying, *(one for one in stopping if is_moving(survey, one))]
+    peers = {peer for one in keeping for peer in _list_peers(one)}
     return PairChange(
         name=name,
         staying=staying,
@@ -60,22 +58,38 @@ def _list_peers(server: DeployedServer) -> tuple[str, ...]:
     return (*server.peers, *(server.in_force.peers if server.in_force else ()))
 
 
-def is_moving(survey: Survey, server: DeployedServer) -> bool:
+def is_moving(survey: HostSurvey, server: DeployedServer) -> bool:
     return any(one.key == server.key for one in survey.wanted)
 
 
-def find_master_to_degrade(survey: Survey, change: PairChange) -> DeployedServer | None:
+def find_master_to_degrade(survey: HostSurvey, change: PairChange) -> DeployedServer | None:
     """Return the master that only `degrade` parts from a member that leaves, if there is one."""
     is_leaving = change.lost or any(not is_moving(survey, one) for one in change.stopping)
     members = [one for one in change.staying if survey.find_role(one.address) in MEMBER_ROLES]
-    if not is_leaving or len(members) != 1:
+    # A silent replica that stays may be the other member, which the run starts.
+    is_known = all(survey.find_responding(one.address) for one in change.staying)
+    if not is_leaving or not is_known or len(members) != 1:
         return None
     (master,) = members  # A slave becomes the master before the other member stops.
-    does_it_itself = master.is_automatic and master.is_synchronous
-    return None if does_it_itself else master
+    return None if _lets_learner_step_in(master) else master
 
 
-def describe_change(survey: Survey, change: PairChange) -> Iterator[str]:
+def _lets_learner_step_in(server: Server) -> bool:
+    return server.is_automatic and server.is_synchronous
+
+
+def list_awaited(survey: HostSurvey, server: DeployedServer) -> list[str]:
+    """Return the peers that must be in sync without this replica before its files go.
+
+    Empty unless two stay that get there by themselves: degrading and starts come after the stops.
+    """
+    replicas = {one.address for one in survey.list_replicas(server.broker_name)}
+    staying = [one for one in server.peers if one in replicas and survey.find_responding(one)]
+    are_members = set(MEMBER_ROLES) <= set(map(survey.find_role, staying))
+    return staying if len(staying) > 1 and (are_members or _lets_learner_step_in(server)) else []
+
+
+def describe_change(survey: HostSurvey, change: PairChange) -> Iterator[str]:
     """Yield the plan's lines on one broker name."""
     for server in change.stopping:
         deed = "move" if is_moving(survey, server) else "remove"
@@ -91,11 +105,13 @@ def describe_change(survey: Survey, change: PairChange) -> Iterator[str]:
             yield f"add {wanted.title}" + (", which copies the log" if change.staying else "")
     if change.joining and not change.staying and not change.stopping:
         yield f"{change.name} gets the inventory's topics; `broker-trio topic create` adds others"
-    if change.leaving_addresses and change.staying:
+    if change.leaving_addresses and survey.list_replicas(change.name):
         yield f"sends to {change.name} {_describe_sends(survey, change)}"
 
 
-def _describe_sends(survey: Survey, change: PairChange) -> str:
+def _describe_sends(survey: HostSurvey, change: PairChange) -> str:
+    if not change.staying:
+        return "fail until it has started again"
     if len(survey.list_replicas(change.name)) == 1:
         return "have one copy from then on"
     if find_master_to_degrade(survey, change):
@@ -107,7 +123,7 @@ def _describe_sends(survey: Survey, change: PairChange) -> str:
     return effect if len(roles) > 1 else f"{effect} until a slave is in sync"
 
 
-def list_replica_problems(survey: Survey, change: PairChange) -> Iterator[str]:
+def list_replica_problems(survey: HostSurvey, change: PairChange) -> Iterator[str]:
     """Yield why a change could lose acknowledged messages, and what to do instead."""
     if not change.leaving_addresses:
         return
@@ -125,11 +141,23 @@ def list_replica_problems(survey: Survey, change: PairChange) -> Iterator[str]:
             f"{' and '.join(one.title for one in running)} would both stop, and {name} could lose "
             "its master: remove or move one of them in each run"
         )
-    elif change.lost or not all(is_moving(survey, one) for one in change.stopping):
-        yield from _require_master(survey, change)
+    else:
+        if change.lost or not all(is_moving(survey, one) for one in change.stopping):
+            yield from _require_master(survey, change)
+        for server in running:
+            yield from _require_peers(survey, server)
 
 
-def _require_master(survey: Survey, change: PairChange) -> Iterator[str]:
+def _require_peers(survey: HostSurvey, server: DeployedServer) -> Iterator[str]:
+    """A replica that responds may be the only one with every acknowledged message."""
+    if silent := [peer for peer in server.peers if not survey.find_responding(peer)]:
+        yield (
+            f"{server.title} would stop while the replica at {', '.join(silent)} does not respond: "
+            "first start that one, or remove or replace it in a run of its own"
+        )
+
+
+def _require_master(survey: HostSurvey, change: PairChange) -> Iterator[str]:
     """Only a master is known to have every acknowledged message."""
     pair = survey.find_pair(change.name)
     if pair is None or not pair.master:

@@ -9,10 +9,11 @@ import msgspec
 from broker_trio.model.pair import majority
 from broker_trio.model.settings.differences import NO_RESTART_KEYS, PEER_KEY
 from broker_trio.ops.deployment.servers import (
+    WITH_DATA,
     DeployedServer,
+    HostSurvey,
     Kind,
     Server,
-    Survey,
     Target,
     make_target,
     of_kind,
@@ -20,6 +21,7 @@ from broker_trio.ops.deployment.servers import (
 
 # A master comes last, so that it switches over once, to a replica that has restarted already.
 RESTART_ORDER: Final = ("learner", "slave", "master")
+MEMBER_ROLES: Final = ("master", "slave")
 KEYS_SHOWN_MAX: Final = 4
 
 
@@ -62,35 +64,39 @@ def _needs_restart(key: str) -> bool:
     return not any(f"{key}.".startswith(f"{live}.") for live in NO_RESTART_KEYS)
 
 
-def list_restarts(survey: Survey, kinds: Sequence[Kind], *, is_forced: bool) -> list[Restart]:
+def list_restarts(survey: HostSurvey, kinds: Sequence[Kind], *, is_forced: bool) -> list[Restart]:
     """Return the restarts of these kinds of servers, in their order.
 
-    With `is_forced`, each deployed server restarts. Otherwise the roles start a stopped one.
+    With `is_forced`, each deployed server restarts. Otherwise the roles start a stopped one, and
+    one with data that moves.
     """
     restarts = []
     for kind in kinds:
         for wanted in _in_order(survey, of_kind(survey.wanted, kind)):
-            deployed = survey.find_deployed(wanted) if is_forced else survey.find_staying(wanted)
+            deployed = survey.find_deployed(wanted)
             if deployed is None:
                 continue
             if is_forced:
-                restarts.append(_make_restart(survey, deployed, deployed.peers, ""))
+                target = make_target(deployed, deployed.peers if deployed.is_paired else ())
+                restarts.append(_make_restart(survey, deployed, target, ""))
+            elif kind in WITH_DATA and deployed.address != wanted.address:
+                continue
             elif deployed.is_running and (reasons := list_reasons(wanted, deployed)):
                 # A broker that becomes a pair has no peer to wait for yet.
-                peers = wanted.peers if deployed.peers else ()
-                restarts.append(_make_restart(survey, deployed, peers, ", ".join(reasons)))
+                target = make_target(wanted, wanted.peers if deployed.is_paired else ())
+                restarts.append(_make_restart(survey, deployed, target, ", ".join(reasons)))
     return restarts
 
 
 def _make_restart(
-    survey: Survey, server: DeployedServer, peers: tuple[str, ...], reason: str
+    survey: HostSurvey, server: DeployedServer, target: Target, reason: str
 ) -> Restart:
     text = f"restart {server.title}" + (f" for {reason}" if reason else "")
-    cost = _describe_cost(survey, server, len(peers))
-    return Restart(server=make_target(server, peers), text=f"{text}: {cost}" if cost else text)
+    cost = _describe_cost(survey, server, target.peers)
+    return Restart(server=target, text=f"{text}: {cost}" if cost else text)
 
 
-def _in_order(survey: Survey, servers: list[Server]) -> list[Server]:
+def _in_order(survey: HostSurvey, servers: list[Server]) -> list[Server]:
     """Keep each host's servers together, and put a host where its last role belongs."""
     ranks: dict[str, tuple[int, int]] = {}
     for number, server in enumerate(servers):
@@ -99,7 +105,7 @@ def _in_order(survey: Survey, servers: list[Server]) -> list[Server]:
     return sorted(servers, key=lambda server: ranks[server.host])
 
 
-def _describe_cost(survey: Survey, server: DeployedServer, replicas_left: int) -> str:
+def _describe_cost(survey: HostSurvey, server: DeployedServer, peers: Sequence[str]) -> str:
     if server.kind in ("nameserver", "proxy") and len(of_kind(survey.inventory, server.kind)) == 1:
         effect = (
             "new clients find no broker" if server.kind == "nameserver" else "gRPC clients wait"
@@ -107,8 +113,10 @@ def _describe_cost(survey: Survey, server: DeployedServer, replicas_left: int) -
         return f"it is the only one, so {effect} meanwhile"
     if server.kind != "broker":
         return ""
-    sends = f"sends {describe_loss_of_a_replica(server, replicas_left)}"
-    if replicas_left and survey.find_role(server.address) == "master":
+    if set(MEMBER_ROLES) <= set(map(survey.find_role, peers)):
+        return "sends keep two copies"
+    sends = f"sends {describe_loss_of_a_replica(server, len(peers))}"
+    if peers and survey.find_role(server.address) == "master":
         return f"it is the master, and switches over first, which holds sends briefly; then {sends}"
     return sends
 
@@ -126,7 +134,7 @@ def describe_loss_of_a_replica(server: Server, replicas_left: int) -> str:
     return "have one copy" if server.may_run_degraded else "pause"
 
 
-def list_restart_problems(survey: Survey, restarts: Sequence[Restart]) -> Iterator[str]:
+def list_restart_problems(survey: HostSurvey, restarts: Sequence[Restart]) -> Iterator[str]:
     """Yield why servers cannot restart while hosts are down."""
     restarting = {(one.server.host, one.server.instance) for one in restarts}
     nameservers = of_kind(survey.inventory, "nameserver")

@@ -1,7 +1,7 @@
 """Describes the servers that the inventory wants, and those that the hosts have."""
 
 from collections.abc import Iterable
-from typing import Literal, TypeVar
+from typing import Final, Literal, TypeVar
 
 import msgspec
 
@@ -9,6 +9,7 @@ from broker_trio.model.names import replica_of_instance
 from broker_trio.ops.status.answer import ClusterStatus, PairStatus, ServerStatus
 
 Kind = Literal["nameserver", "broker", "proxy", "console", "canary"]
+WITH_DATA: Final = ("nameserver", "broker")
 
 
 class Server(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,6 +69,11 @@ class DeployedServer(Server, frozen=True, kw_only=True):
     has_newer_file: bool = False
     in_force: InForce | None = None
 
+    @property
+    def is_paired(self) -> bool:
+        """Whether it runs with a peer. After an interrupted run, its file may say otherwise."""
+        return bool(self.in_force.peers if self.in_force else self.peers)
+
 
 class Target(msgspec.Struct, frozen=True, kw_only=True):
     """What a task needs to stop or restart a server. Its `peers` must be able to do without it."""
@@ -104,7 +110,7 @@ def of_kind(servers: Iterable[AnyServer], kind: Kind) -> list[AnyServer]:
     return [server for server in servers if server.kind == kind]
 
 
-class Survey(msgspec.Struct, frozen=True, kw_only=True):
+class HostSurvey(msgspec.Struct, frozen=True, kw_only=True):
     """All that a plan is made from.
 
     `down` are the wanted servers whose hosts ssh does not reach, and `unread` those that the run

@@ -24,7 +24,7 @@ from broker_trio.ops.deployment.plan import (
     make_plan,
     make_restart_plan,
 )
-from broker_trio.ops.deployment.servers import DeployedServer, Kind, Server, Survey
+from broker_trio.ops.deployment.servers import DeployedServer, HostSurvey, Kind, Server
 from broker_trio.ops.status.answer import ExpectedServer
 
 from ...module_utils.rmq_servers import describe_settings
@@ -104,7 +104,7 @@ def _read_former_hosts(hostvars: HostVars, groups: Groups) -> dict[str, Mapping[
     return {address: host for record in records for address, host in record.items()}
 
 
-def _survey(hostvars: HostVars, groups: Groups, asked: TaskResult) -> Survey:
+def _survey(hostvars: HostVars, groups: Groups, asked: TaskResult) -> HostSurvey:
     wanted: list[dict[str, Any]] = []
     deployed = []
     without_facts: dict[str, list[dict[str, Any]]] = {"down": [], "unread": []}
@@ -121,7 +121,7 @@ def _survey(hostvars: HostVars, groups: Groups, asked: TaskResult) -> Survey:
                 deployed.append({**server, "host": host})
             elif server["instance"] in mine:  # Its file is damaged, so every setting changes.
                 deployed.append({**mine[server["instance"]], "settings": {}, **server})
-    survey = Survey(
+    survey = HostSurvey(
         wanted=msgspec.convert(_plain(wanted), tuple[Server, ...]),
         deployed=msgspec.convert(_plain(deployed), tuple[DeployedServer, ...]),
         down=msgspec.convert(_plain(without_facts["down"]), tuple[Server, ...]),
@@ -134,7 +134,7 @@ def _survey(hostvars: HostVars, groups: Groups, asked: TaskResult) -> Survey:
     return msgspec.structs.replace(survey, status=read_answer(asked["printed"], expected))
 
 
-def _list_expected(hostvars: HostVars, groups: Groups, survey: Survey) -> list[dict[str, str]]:
+def _list_expected(hostvars: HostVars, groups: Groups, survey: HostSurvey) -> list[dict[str, str]]:
     """A new server is not expected yet, and may have the name of the one that it replaces."""
     new = {one.address for one in survey.wanted if survey.find_staying(one) is None}
     return [one for one in expected_servers(hostvars, groups) if one["address"] not in new]
