@@ -42,6 +42,7 @@ waited:
 import os
 import shutil
 import time
+from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -55,6 +56,7 @@ from ..module_utils.rmq_servers import (
 )
 
 POLL_S = 0.2
+STOPPED = ("inactive", "failed")  # A server that is still starting may have read the former file.
 
 
 def replace_file(path: str, text: str) -> None:
@@ -75,12 +77,16 @@ def replace_file(path: str, text: str) -> None:
         os.close(directory)
 
 
+def list_others(module: AnsibleModule, kind: str, config: dict[str, Any]) -> list[str]:
+    """Return the list for one server's file. A nameserver does not list itself."""
+    own = config.get("listen") if kind == "nameserver" else None
+    return [address for address in module.params["nameservers"] if address != own]
+
+
 def write_list(module: AnsibleModule, kind: str, path: str) -> dict[str, str]:
     """Put the list into one file. Returns the diff, which is empty if the file has the list."""
     before = text_of(path)
-    own = tables_in(before).get("listen") if kind == "nameserver" else None
-    others = [address for address in module.params["nameservers"] if address != own]
-    after = with_nameservers(before, kind, others)
+    after = with_nameservers(before, kind, list_others(module, kind, tables_in(before)))
     if after == before:
         return {}
     if not module.check_mode:
@@ -90,16 +96,23 @@ def write_list(module: AnsibleModule, kind: str, path: str) -> dict[str, str]:
 
 def find_delay(module: AnsibleModule, kind: str, instance: str, path: str) -> str:
     """Say why a server does not have the lists of its file. One that is stopped starts with them."""
-    if module.run_command(["systemctl", "is-active", "--quiet", unit_of(kind, instance)])[0]:
+    state = module.run_command(["systemctl", "is-active", unit_of(kind, instance)])[1].strip()
+    if state in STOPPED:
         return ""
     text = text_of(path)
+    config = tables_in(text)
     try:
-        report = read_report(kind, tables_in(text))
+        report = read_report(kind, config)
     except OSError as error:
         return "%s does not report its lists: %s" % (instance, error)
     if report["file_sha256"] != sha256_of(text):
         return "%s has not read %s" % (instance, path)
-    return "%s: %s" % (instance, report["waiting"]) if report["waiting"] else ""
+    if report["waiting"]:
+        return "%s: %s" % (instance, report["waiting"])
+    wanted = list_others(module, kind, config)
+    if module.params["nameservers"] and set(report["nameservers"]) != set(wanted):
+        return "%s has the nameservers %s" % (instance, ", ".join(report["nameservers"]))
+    return ""
 
 
 def main() -> None:
