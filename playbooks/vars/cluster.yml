@@ -3,7 +3,8 @@
 nameserver_addresses: "{{ hostvars | broker_trio.cluster.serving_nameservers(groups, inventory_hostname) }}"
 nameservers_are_up: "{{ groups | broker_trio.cluster.down_hosts(['nameservers']) | length == 0 }}"
 settled_kinds: "{{ deployment_plan.kinds if deployment_plan.is_settled | default(false) else [] }}" # seen to be healthy; none starts or stops
-is_firewall_unchanged: "{{ ansible_play_hosts | map('extract', hostvars) | selectattr('base_effect.changed', 'defined') | selectattr('base_effect.changed') | length == 0 }}"
+is_firewall_unchanged: >-
+  {{ ansible_play_hosts | map('extract', hostvars) | selectattr('base_effect.changed', 'defined') | selectattr('base_effect.changed') | length == 0 }}
 my_restarting_instances: >-
   {{ deployment_plan.restarts | default([]) | selectattr('server.host', 'eq', inventory_hostname) | map(attribute='server.instance') | list }}
 monitor_addresses: "{{ groups['monitors'] | default([]) | map('extract', hostvars) | map('broker_trio.cluster.address_of') | list }}"

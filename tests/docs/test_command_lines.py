@@ -20,6 +20,7 @@ COMMENTED = [
         for path in ROOT.glob(f"inventory/{name}/**/*.yml")
     ),
     *PLAYBOOKS.glob("*.yml"),
+    *PLAYBOOKS.glob("plays/*.yml"),
     *PLAYBOOKS.glob("drills/*.yml"),
 ]
 FENCE = re.compile(r"(?ms)^ *```(\w*)\n(.*?)^ *```")

@@ -58,7 +58,6 @@ LOSES_NOTHING = {
         """hosts.yml, nameservers.yml, proxies.yml, consoles.yml, canaries.yml, monitoring.yml,
         monitoring_export.yml, restart.yml, patch.yml""",
     ),
-    "remove_replica.yml": "it keeps the replica's store, and waits until the other two are in sync",
     **_each(
         "it works on the throwaway hosts of a lab",
         """lab add, lab base, lab clock, lab cut, lab down, lab fill, lab heal, lab kill, lab limit,
@@ -76,9 +75,7 @@ LOSES_NOTHING = {
 }
 
 BY_IMPORT = {
-    "site.yml": "brokers.yml",
-    "scale_out.yml": "brokers.yml",
-    "replace_nameserver.yml": "scale_out.yml",
+    "site.yml": "plays/brokers.yml",
     "upgrade.yml": "site.yml",
     "rollback.yml": "site.yml",
     "drift.yml": "site.yml",
@@ -86,6 +83,11 @@ BY_IMPORT = {
 """Playbooks that can lose messages only by the playbook that they import."""
 
 TESTED_ELSEWHERE = {
+    "plays/": (
+        "a replica that leaves keeps its store, and the guard of brokers.yml is in these plays",
+        "unit/ops/deployment/test_replica_changes.py"
+        "::test_no_accepted_plan_removes_the_only_replica_with_all_messages",
+    ),
     "destroy.yml": (
         "it counts nothing: the cluster's name accepts any loss, as --yes alone does",
         "fleet/test_destroy.py::test_without_the_name_nothing_is_destroyed",

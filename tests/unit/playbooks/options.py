@@ -17,6 +17,7 @@ from typing import Any
 
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, tree
 
+FOLDERS = ("plays", "drills", "tasks", "vars", "roles")
 CONDITIONS = ("when", "that", "until", "failed_when", "changed_when")
 DEFINING = ("vars", "ansible.builtin.set_fact")
 NAMING = ("register", "loop_var", "index_var")
@@ -38,7 +39,7 @@ OF_ANSIBLE = re.compile(
 @cache
 def list_files() -> list[Path]:
     """Playbooks, their tasks and variables, and those of the roles."""
-    patterns = ("*.yml", "drills/**/*.yml", "tasks/**/*.yml", "vars/*.yml", "roles/**/*.yml")
+    patterns = ("*.yml", *(f"{name}/**/*.yml" for name in FOLDERS))
     files = (path for pattern in patterns for path in PLAYBOOKS.glob(pattern))
     files = (path for path in files if path.name != "galaxy.yml" and path.parent.name != "meta")
     return sorted(path for path in files if not path.is_symlink())
@@ -75,6 +76,8 @@ def list_defined(path: Path) -> set[str]:
     for key, value in walk(document):
         if key in DEFINING and isinstance(value, dict):
             found.update(value)
+        elif key == "ansible.builtin.add_host":
+            found.update(value.keys() - {"name", "groups"})
         elif key in NAMING:
             found.add(value)
     return found

@@ -13,6 +13,7 @@ from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import read_yaml
 ROOT = Path(__file__).parents[3]
 PLAYBOOKS = ROOT / "playbooks"
 PLAYBOOK_FILES = sorted(path for path in PLAYBOOKS.glob("*.yml") if path.name != "galaxy.yml")
+PLAY_FILES = sorted(PLAYBOOKS.glob("plays/*.yml"))  # plays that only playbooks import
 ROLES = sorted(p.name for p in (PLAYBOOKS / "roles").iterdir() if (p / "defaults").is_dir())
 OURS = (
     "base", "runtime", "nameserver", "broker",

@@ -14,7 +14,8 @@ import yaml
 from broker_trio.ops.install.collection import COLLECTION_PATH, write_collection
 from broker_trio.ops.security.inventory import secure_inventory
 from tests.unit.playbooks.collection import BOOKS, NO_SSH, name_of, play
-from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT
+from tests.unit.playbooks.options import list_reached
+from tests.unit.playbooks.playbooks import PLAY_FILES, PLAYBOOK_FILES, PLAYBOOKS, ROOT
 from tests.unit.playbooks.progress_screen import Run, progress
 
 STAGE = re.compile(r" ?\d+:\d\d  Stage")
@@ -75,11 +76,14 @@ def test_every_playbook_that_fails_says_what_it_has_changed(
         assert after_stage(run) == (said if failures else []), playbook
 
 
-def test_every_file_with_plays_is_beside_the_callbacks() -> None:
+@pytest.mark.medium
+def test_every_file_with_plays_is_beside_the_callbacks_or_imported_from_there() -> None:
     """Elsewhere a playbook would get Ansible's own output, and no lock."""
     files = [path for path in PLAYBOOKS.rglob("*.yml") if "\n  hosts: " in path.read_text()]
     assert len(files) > 30
-    assert set(files) - set(BOOKS) == set()
+    imported = set().union(*(list_reached(book.stem) for book in PLAYBOOK_FILES))
+    assert set(PLAY_FILES) <= imported
+    assert set(files) - set(BOOKS) - set(PLAY_FILES) == set()
 
 
 def test_dry_run_names_the_changes_and_a_real_run_does_not(start: Any) -> None:

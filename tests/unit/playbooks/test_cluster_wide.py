@@ -101,7 +101,9 @@ def list_tasks_for_all(node: Any, variables: dict[str, Any], once: bool = False)
 
 
 def list_names_read(node: Any, variables: dict[str, Any], seen: set[str]) -> set[str]:
-    for word in re.findall(r"\w+", " ".join(re.findall(r"\{\{.*?\}\}", json.dumps(node)))):
+    code = " ".join(re.findall(r"\{\{.*?\}\}", json.dumps(node)))
+    # The first argument of these filters names a field of a list's items.
+    for word in re.findall(r"\w+", re.sub(r"(select|reject)attr\('\w+'", "", code)):
         if word not in seen:
             seen.add(word)
             list_names_read(variables.get(word), variables, seen)

@@ -1,6 +1,7 @@
 """The role `common` behaves as tasks of the role or playbook that uses it."""
 
 import hashlib
+import re
 
 import pytest
 from ansible.playbook.play import Play
@@ -51,12 +52,11 @@ def test_end_role_is_not_cut_short_by_an_imported_role(role: str) -> None:
 
 
 @pytest.mark.medium
-@pytest.mark.parametrize(("host", "role"), [("ns1", "nameserver"), ("broker-a0", "broker")])
-def test_check_mode_hashes_each_file_by_its_own_text(example: Rendered, host, role) -> None:
+def test_check_mode_hashes_each_file_by_its_own_text(example: Rendered) -> None:
     paths, texts, hashes = example.say(
-        host,
-        role,
-        f"[{role}_paths, {role}_texts, {role}_hashes]",
+        "broker-a0",
+        "broker",
+        "[broker_paths, broker_texts, broker_hashes]",
         broker_each=example.brokers("broker-a0")[0],
         wanted_release=RELEASE,
         ansible_check_mode=True,
@@ -75,9 +75,13 @@ def test_check_mode_hashes_the_files_of_a_shared_server(example: Rendered) -> No
         wanted_release=RELEASE,
         ansible_check_mode=True,
     )
+    without_list, found = re.subn(
+        r"(?s)\nnameservers = \[.*?\n]", "\nnameservers = []", texts["settings"]
+    )
+    assert found == 1  # The server takes that list while it runs.
     assert hashes == {
         "/etc/systemd/system/broker-trio-proxy.service": sha256(texts["unit"]),
-        "/etc/broker-trio/proxy/proxy.toml": sha256(texts["settings"]),
+        "/etc/broker-trio/proxy/proxy.toml": sha256(without_list),
     }
 
 

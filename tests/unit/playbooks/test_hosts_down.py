@@ -1,4 +1,4 @@
-"""Which runs go on without a host, and which changes of nameservers keep a majority."""
+"""Which runs go on without a host."""
 
 from typing import Any
 
@@ -85,44 +85,6 @@ def test_change_of_a_mode_is_refused_while_a_host_is_down() -> None:
     hostvars, groups = cluster("a1")
     hostvars["ns1"]["tls_mode"] = "permissive"
     assert "tls_mode must reach every host" in f["down_host_problems"](hostvars, groups, "", "")[0]
-
-
-def test_nameserver_does_not_restart_if_the_rest_is_no_majority() -> None:
-    hostvars, groups = cluster("ns3")
-    hostvars["a0"]["broker_stale"] = ["broker-a-1"]
-    assert f["restart_obstacles"](hostvars, groups) == []
-    hostvars["ns1"]["nameserver_stale"] = True
-    assert "no majority while ns1 restarts" in f["restart_obstacles"](hostvars, groups)[0]
-
-
-@pytest.mark.parametrize(
-    ("staying", "removed", "added", "responses", "problem"),
-    [
-        (2, 1, 0, True, ""),
-        (1, 1, 0, False, ""),
-        (2, 1, 1, False, ""),
-        (2, 1, 1, True, "still answers"),
-        (3, 2, 0, True, "still answers"),
-        (1, 2, 0, False, "only 1 of the 3 nameservers would stay"),
-        (0, 1, 1, False, "only 0 of the 1 nameservers would stay"),
-    ],
-)
-def test_nameservers_leave_only_if_every_old_majority_keeps_a_member(
-    staying: int, removed: int, added: int, responses: bool, problem: str
-) -> None:
-    hosts = [f"ns{n}" for n in range(staying + added)]
-    new = {"nameservers": hosts[staying:], "removed": [f"old{n}:9876" for n in range(removed)]}
-    new["instances"] = []
-    seen = {each: {} if responses else {"error": "refused"} for each in new["removed"]}
-    found = "".join(f["nameserver_removal_problems"](new, hosts, seen))
-    assert problem in found
-    assert bool(found) == bool(problem)
-
-
-def test_replica_of_a_lost_host_is_replaced_before_its_nameserver() -> None:
-    new = {"nameservers": ["ns4"], "removed": ["old:9876"], "instances": ["broker-a-2"]}
-    (problem,) = f["nameserver_removal_problems"](new, ["ns1", "ns2", "ns4"], {})
-    assert "broker-a/2 are new too: first deploy them with" in problem
 
 
 def test_lost_majority_is_led_to_its_playbook() -> None:

@@ -26,7 +26,7 @@ LINT = shutil.which("ansible-lint") or shutil.which(
 )
 PART_SECONDS = 1800  # on a machine that does much else
 PARTS = {  # entries of playbooks/, those that take longest first
-    "verbs": ["*.yml", "tasks", "vars"],
+    "verbs": ["*.yml", "plays", "tasks", "vars"],
     "drills": ["drills"],
     "roles": ["roles"],
     "plugins": ["meta", "plugins", "callback_plugins"],

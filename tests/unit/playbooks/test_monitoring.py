@@ -19,7 +19,6 @@ from tests.unit.playbooks.rendered import Rendered
 
 ROUTES = (PLAYBOOKS / "roles/alertmanager/templates/alertmanager.yml.j2").read_text()
 DEBIAN = Path("/lib/systemd/system")
-SCALE_OUT = PLAYBOOKS / "scale_out.yml"
 PATIENT_TASK = tree(PLAYBOOKS / "tasks/patient_units.yml")[0]
 PATIENT = PATIENT_TASK["broker_trio.cluster.rmq_files"]["files"][0]["content"]
 
@@ -71,8 +70,8 @@ def test_systemd_reads_the_drop_in_with_debians_unit(tmp_path: Path) -> None:
 
 def test_added_broker_is_monitored_once_it_serves() -> None:
     """Otherwise no alert could fire for it until the next `site.yml`."""
-    books = [each.get("ansible.builtin.import_playbook") for each in tree(SCALE_OUT)]
-    assert books.index("brokers.yml") < books.index("monitoring.yml")
+    books = [each.get("ansible.builtin.import_playbook") for each in tree(PLAYBOOKS / "site.yml")]
+    assert books.index("plays/brokers.yml") < books.index("monitoring.yml")
 
 
 SHIPPED = "# The package's example\n"

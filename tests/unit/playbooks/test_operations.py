@@ -62,134 +62,6 @@ def cluster(*more: tuple[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
     }
 
 
-def scale(
-    hostvars: dict[str, Any], nameservers: list[str], *, run: list[str] | None = None
-) -> tuple[list[str], str]:
-    """What speaks against it, and the plan."""
-    brokers = [name for name in hostvars if name not in nameservers]
-    everybody = nameservers + brokers
-    new = f.scale_additions(hostvars, nameservers, brokers)
-    problems = f.scale_problems(hostvars, everybody, run or everybody, new, True)
-    return problems, f.scale_plan(hostvars, everybody, new)
-
-
-def test_pair_is_added_without_a_restart() -> None:
-    b0 = host("10.0.0.4", broker_name="broker-b", broker_id=0)
-    b1 = host("10.0.0.5", broker_name="broker-b", broker_id=1)
-    problems, plan = scale(cluster(("b0", b0), ("b1", b1)), ["ns1"])
-    assert problems == []
-    assert plan == "plan: add broker broker-b; nothing is restarted"
-
-
-def test_new_nameserver_restarts_all_running_servers() -> None:
-    """They restart one by one, and the plan announces it."""
-    problems, plan = scale(cluster(("ns2", host("10.0.0.9"))), ["ns1", "ns2"])
-    assert problems == []
-    assert "add nameserver ns2; 3 hosts restarted one at a time" in plan
-
-
-def test_a_nameserver_whose_adding_was_cut_short_is_still_new() -> None:
-    """It runs; brokers were not told of it, or were told by a file that they did not begin with."""
-    hosts = cluster(("ns2", host("10.0.0.9", NAMESERVER)))
-    names = (["ns1", "ns2"], ["a0", "a1"])
-    assert f.scale_additions(hosts, *names)["nameservers"] == ["ns2"]
-    for member in ("a0", "a1"):
-        facts = hosts[member]["host_now"]["facts"]
-        facts["configured"] = {
-            each: ["10.0.0.1:9876", "10.0.0.9:9876"] for each in facts["configured"]
-        }
-    assert f.scale_additions(hosts, *names)["nameservers"] == []
-    hosts["a1"]["host_now"]["facts"]["late"] = ["broker-a-2"]
-    row = {"missing": ["no broker-a-1 at 10.0.0.3:10911"]}
-    hosts["ns1"]["scale_seen"] = {"seen": {"10.0.0.9:9876": row}}
-    assert f.scale_additions(hosts, *names)["nameservers"] == ["ns2"]
-    row["missing"] = []  # late by another change of its file
-    assert f.scale_additions(hosts, *names)["nameservers"] == []
-
-
-def test_site_follows_one_of_three_nameservers_to_its_new_address() -> None:
-    """A new host under the old name has no epoch records, so it needs replace_nameserver."""
-    groups = {"nameservers": ["ns1", "ns2", "ns3"], "brokers": ["a0", "a1"]}
-    hosts = cluster(("ns2", host("10.0.0.8", NAMESERVER)), ("ns3", host("10.0.0.99", NAMESERVER)))
-    for name, instance in (("a0", "broker-a-1"), ("a1", "broker-a-2")):
-        hosts[name]["host_now"]["facts"]["configured"][instance] += [
-            "10.0.0.8:9876",
-            "10.0.0.9:9876",
-        ]
-    assert "replace_nameserver" in f.nameserver_list_problems(hosts, groups)[0]
-    hosts["ns3"]["host_now"]["facts"]["nameserver_listen"] = "10.0.0.9:9876"
-    assert f.find_moved_nameservers(hosts, groups) == ["ns3"]
-    assert f.nameserver_list_problems(hosts, groups) == []
-
-
-def test_site_names_scale_out_for_a_nameserver_that_brokers_do_not_know() -> None:
-    """Not on bare hosts, nor where everybody knows everybody."""
-    groups = {"nameservers": ["ns1", "ns2"], "brokers": ["a0", "a1"]}
-    hosts = cluster(("ns2", host("10.0.0.9")))
-    assert f.nameserver_list_problems(hosts, groups) == [
-        "ns2 is a nameserver that the running broker-a/1 does not know: add it with "
-        "ansible-playbook -i INVENTORY broker_trio.cluster.scale_out"
-    ]
-    assert f.nameserver_list_problems(hosts, {**groups, "nameservers": ["ns1"]}) == []
-    for name in ("a0", "a1"):
-        hosts[name]["host_now"]["facts"]["units"] = {}
-    assert f.nameserver_list_problems(hosts, groups) == []
-    (first,) = [each for each in tree(PLAYBOOKS / "site.yml") if each["name"] == "Preflight"]
-    assert "nameserver_list_problems" in first["vars"]["preflight_more"]
-
-
-def test_two_nameservers_at_once_are_refused() -> None:
-    """Of one and two more, the two would be a majority that knows no pair."""
-    more = (("ns2", host("10.0.0.9")), ("ns3", host("10.0.0.8")))
-    (problem,), _ = scale(cluster(*more), ["ns1", "ns2", "ns3"])
-    assert problem.startswith("2 nameservers at once (ns2, ns3): add them one by one")
-
-
-def test_nothing_to_add_and_a_limit_are_named() -> None:
-    """Each in the operator's words, with what to run instead."""
-    (problem,), _ = scale(cluster(), ["ns1"])
-    assert problem.startswith("the inventory has nothing new")
-    bare = {"ns1": host("10.0.0.1"), "a": host("10.0.0.2", broker_name="a", broker_id=0)}
-    (problem,), _ = scale(bare, ["ns1"])
-    assert problem == (
-        "nothing runs yet: deploy a new cluster with "
-        "ansible-playbook -i INVENTORY broker_trio.cluster.site"
-    )
-    more = cluster(("ns2", host("10.0.0.9")))
-    problems, _ = scale(more, ["ns1", "ns2"], run=["ns2"])
-    assert problems == ["--limit leaves out a0, a1, ns1: every host must learn of the new ones"]
-
-
-def test_topics_that_a_new_pair_lacks_are_named() -> None:
-    """Those that fewer brokers have than others; clients need no restart."""
-    topics = '{"topics": [{"topic": "orders", "brokers": 1}, {"topic": "bills", "brokers": 2}]}'
-    messages = f.scale_summary(topics, {"nameservers": [], "brokers": ["broker-b"], "removed": []})
-    assert messages[0] == "clients find broker-b at their next route update, within 30 s"
-    assert messages[1].startswith("not on every broker: orders; broker-trio topic create NAME")
-    added = {"nameservers": ["ns2"], "brokers": [], "removed": []}
-    assert "clients keep" in f.scale_summary("", added)[0]
-
-
-def test_a_restart_says_its_order() -> None:
-    """Nameservers, slaves, masters; those of the run only."""
-    groups = {
-        "nameservers": ["ns1"],
-        "brokers_restart_slave": ["a1"],
-        "brokers_restart_master": ["a0"],
-    }
-    plan = f.restart_plan(groups, ["a0", "a1", "ns1"])
-    assert plan == (
-        "plan: restart ns1, a1, a0, one at a time; a master switches over first; "
-        "while ns1, the only nameserver, is down, new clients find no broker; then the proxies"
-    )
-    several = f.restart_plan(groups | {"nameservers": ["ns1", "ns2"], "proxies": []}, ["ns1"])
-    assert several == "plan: restart ns1, one at a time; a master switches over first"
-    assert f.restart_plan(groups, ["a1"]).startswith("plan: restart a1, one at a time")
-    assert f.restart_plan(groups, ["ns1"], ["restart_proxies"]).startswith("plan: restart the prox")
-    tagged = f.restart_plan(groups, ["ns1", "a1"], ["restart_brokers"])
-    assert tagged.startswith("plan: restart a1, one at a time")
-
-
 def test_a_pair_that_was_found_empty_is_not_drained_again() -> None:
     """Its note counts while a member is down; a pair that is not there has nothing, either."""
     hosts = cluster()
@@ -241,17 +113,11 @@ def test_configured_nameservers_are_read_from_broker_files(tmp_path: Path) -> No
     settings = {"nameservers": nameservers, "replication": {"others": ["j:3"]}}
     config.write_text(inventory_module("servers").to_toml(settings))
     assert module.read_nameservers(f"{tmp_path}/*.toml") == {"broker-a-1": nameservers}
-    stamp = tmp_path / "started-broker-a-1"
-    stamp.write_text(f"release /opt/x/1\n{module.digest_of(str(config))}  {config}\n")
-    late = lambda: module.late(["broker-a-1", "broker-b-1"], f"{tmp_path}/started-%s")  # noqa: E731
-    assert late() == []
-    config.write_text("other\n")
-    assert late() == ["broker-a-1"]
 
 
 SERVING = {
     "kind": "nameserver", "address": NS[0], "http": "", "broker_name": "", "pair": False,
-    "expect": "serving", "members": [], "timeout": 0, "advice": "the playbook scale_out ends it",
+    "expect": "serving", "members": [], "timeout": 0, "advice": "the playbook site ends it",
 }  # fmt: skip
 
 
@@ -265,7 +131,7 @@ def test_check_mode_warns_instead_of_waiting() -> None:
         if check:
             assert played.warned == [f"a run would wait for: {NS[0]} shows no broker-a-0 at h:1"]
         else:
-            assert result["msg"].endswith("no broker-a-0 at h:1; the playbook scale_out ends it")
+            assert result["msg"].endswith("no broker-a-0 at h:1; the playbook site ends it")
 
 
 @pytest.mark.parametrize(
@@ -447,7 +313,7 @@ def test_bundle_has_the_events_of_a_stopped_server_and_follows_no_link(tmp_path,
     assert list(bundle.texts.values()) == ["crashed"]
 
 
-READING = {"preflight", "status", "support_bundle"}
+READING = {"preflight", "restore_drill", "status", "support_bundle"}
 
 
 class Exited(Exception):
@@ -593,7 +459,7 @@ def test_modules_here_are_loaded_by_their_own_names() -> None:
 
 @pytest.mark.parametrize(
     "playbook",
-    ["scale_out", "decommission", "backup", "restore", "destroy", "restart", "status"],
+    ["decommission", "backup", "restore", "destroy", "restart", "status"],
 )
 def test_every_play_has_a_tag(playbook: str) -> None:
     """Parts can then be run alone; the checks always run."""
@@ -601,7 +467,7 @@ def test_every_play_has_a_tag(playbook: str) -> None:
     assert [play["name"] for play in plays if not play.get("tags")] == []
     own = {tag for play in plays for tag in play["tags"]} - {"always"}
     assert own
-    assert all(tag.startswith((playbook, "nameserver_", "broker_", "scale_")) for tag in own)
+    assert all(tag.startswith((playbook, "nameserver_", "broker_")) for tag in own)
 
 
 # -- pages ---------------------------------------------------------------------------------------

@@ -75,7 +75,7 @@ CASES = [
     Case("pair", "broker-b", *SAFETY, "pair", "broker-b"),
     Case("check_connections", "false", "preflight.yml", "Connect to the other hosts", "when", False,
          {"ansible_play_hosts_all": ["a", "b"]}),
-    Case("check_connections", "false", "hosts.yml", "End here if no firewall", "when", True,
+    Case("check_connections", "false", "plays/hosts.yml", "End here if no firewall", "when", True,
          {"opened_targets": ["a:1"]}),
     Case("decommission_look_s", "1m", "tasks/drain_poll.yml", "Wait for the drain", "wait", 60,
          variables_from="decommission.yml"),

@@ -34,7 +34,9 @@ JSON = {"Content-Type": "application/json"}
 
 def test_hosts_with_work_are_patched_once_and_masters_after_slaves() -> None:
     hostvars, groups = pair()
-    groups |= {"nameservers": ["a1", "ns1", "ns2"], "brokers_restart_master": ["a0"]}
+    groups |= {"nameservers": ["a1", "ns1", "ns2"]}
+    hostvars["a0"]["brokers_today"] = {"results": [{"role": "slave"}, {"role": "master"}]}
+    hostvars["a1"]["brokers_today"] = {"results": [{"role": ""}]}
     hostvars["m"] = {}
     for host in hostvars:
         hostvars[host]["patch_found"] = {"packages": ["libc6"]}

@@ -48,7 +48,7 @@ def test_only_an_upgrade_changes_the_running_release() -> None:
     assert wanted(runs, cluster_release="2-b", runtime_release="0-z") == "0-z"
     plays = {play["name"]: play for play in tree(PLAYBOOKS / "upgrade.yml")}
     assert plays["Deploy the release"]["vars"] == {"brings_release": True}
-    others = [p.name for p in PLAYBOOKS.glob("*.yml") if "brings_release: true" in p.read_text()]
+    others = [p.name for p in PLAYBOOKS.rglob("*.yml") if "brings_release: true" in p.read_text()]
     assert others == ["upgrade.yml"]
 
 
@@ -181,7 +181,7 @@ def test_the_plan_names_a_bundle_without_the_native_module(
     ) == lacks
 
 
-@pytest.mark.parametrize("playbook", ["site", "scale_out", "restore"])
+@pytest.mark.parametrize("playbook", ["site", "hosts", "nameservers", "brokers", "restore"])
 def test_a_bundle_is_asked_for_where_it_is_installed(playbook: str) -> None:
     """A cluster that runs is changed from any checkout, with or without a bundle in it."""
     (first,) = [each for each in tree(PLAYBOOKS / f"{playbook}.yml") if each["name"] == "Preflight"]

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from tests.unit.playbooks.ansible_programs import ansible
-from tests.unit.playbooks.playbooks import OURS, PLAYBOOK_FILES, PLAYBOOKS, ROOT, tree
+from tests.unit.playbooks.playbooks import OURS, PLAY_FILES, PLAYBOOK_FILES, PLAYBOOKS, ROOT, tree
 from tests.unit.playbooks.rendered import Rendered
 
 STAGES = ("preflight", "install", "configure", "service", "verify")
@@ -70,7 +70,9 @@ def tasks_of(path: Path) -> list[dict[str, Any]]:
     """All tasks of a file of plays or of tasks."""
     found: list[dict[str, Any]] = []
     for each in tree(path) or []:
-        inside = [each.get(key, []) for key in ("tasks", "pre_tasks", "handlers", "block")]
+        inside = [
+            each.get(key, []) for key in ("pre_tasks", "tasks", "post_tasks", "handlers", "block")
+        ]
         found += [task for tasks in inside for task in tasks] or [each]
     return found
 
@@ -78,7 +80,7 @@ def tasks_of(path: Path) -> list[dict[str, Any]]:
 def ours() -> list[Path]:
     """The files of tasks that are ours."""
     roles = PLAYBOOKS.glob("roles/*/tasks/*.yml")
-    return sorted([*roles, *(PLAYBOOKS / "tasks").rglob("*.yml"), *PLAYBOOK_FILES])
+    return sorted([*roles, *(PLAYBOOKS / "tasks").rglob("*.yml"), *PLAYBOOK_FILES, *PLAY_FILES])
 
 
 UNJUDGED = {
@@ -140,7 +142,12 @@ def test_no_assert_of_a_role_has_one_message_for_several_checks() -> None:
     assert [each for each in checks if each and not isinstance(each["that"], str)] == []
 
 
-ALL_HOSTS_HAVE_SETTINGS = {"nameservers.yml", "brokers.yml", "scale_out.yml", "rotate_step.yml"}
+ALL_HOSTS_HAVE_SETTINGS = {
+    "nameservers.yml",
+    "brokers.yml",
+    "rotate_step.yml",
+    "recover_majority.yml",
+}
 
 
 def test_run_once_command_names_its_host() -> None:
@@ -158,13 +165,20 @@ def test_run_once_command_names_its_host() -> None:
 
 
 def test_reading_commands_never_change_and_run_in_check_mode() -> None:
-    """A bare `command` outside handlers says `changed_when: false` and `check_mode: false`."""
+    """A `command` reads, also in check mode, or its output tells whether it made a change."""
+
+    def is_reading(task: dict[str, Any]) -> bool:
+        return task.get("changed_when") is False and task.get("check_mode") is False
+
+    def reports_its_change(task: dict[str, Any]) -> bool:
+        output = f"{task.get('register')}.stdout"
+        return output in str(task.get("changed_when")) and "check_mode" not in task
+
     wrong = [
         f"{path.name}: {task['name']}"
         for path in ours()
         for task in tasks_of(path)
-        if "ansible.builtin.command" in task
-        and (task.get("changed_when") is not False or task.get("check_mode") is not False)
+        if "ansible.builtin.command" in task and not (is_reading(task) or reports_its_change(task))
     ]
     assert wrong == []
 
@@ -264,25 +278,41 @@ def test_every_playbook_has_its_page_line() -> None:
 
 
 CHANGES = re.compile(
-    r"^(broker_trio\.cluster\.rmq_(?!host|state|tails)\w+"
+    r"^(broker_trio\.cluster\.rmq_(?!host|state|status|tails)\w+"
     r"|ansible\.builtin\.(systemd\w*|file|user|copy))$"
 )
 
 
+def list_plays(path: Path) -> list[dict[str, Any]]:
+    """The plays of a playbook with those that it imports. Preflight only reads and locks."""
+    plays = []
+    for play in tree(path):
+        imported = play.get("ansible.builtin.import_playbook")
+        if imported != "preflight.yml":
+            plays += list_plays(path.parent / imported) if imported else [play]
+    return plays
+
+
 @pytest.mark.parametrize(
-    "playbook", ["switchover", "failover", "rejoin", "hosts", "scale_out", "topics"]
-)
+    "playbook",
+    [
+        "switchover", "failover", "rejoin", "hosts", "topics",
+        "site", "nameservers", "brokers", "restart",
+    ],
+)  # fmt: skip
 def test_plan_is_shown_before_the_first_change(playbook: str) -> None:
-    """One line that begins with `plan: `; site, upgrade and rollback say that of hosts.yml."""
+    """In lines that begin with `plan: `. Upgrade and rollback show those of site.yml."""
     names = []
-    for play in tree(PLAYBOOKS / f"{playbook}.yml"):
+    for play in list_plays(PLAYBOOKS / f"{playbook}.yml"):
         for task in [*play.get("pre_tasks", []), *play.get("roles", []), *play.get("tasks", [])]:
             message = str(task.get("ansible.builtin.debug", {}).get("msg", ""))
+            message += task.get("ansible.builtin.assert", {}).get("success_msg", "")
             planned = message.startswith("plan: ") or "_plan" in message
-            changing = "role" in task or any(CHANGES.match(key) for key in task)
+            is_on_server = "_server.yml" in str(task.get("ansible.builtin.include_tasks"))
+            changing = "role" in task or is_on_server or any(CHANGES.match(key) for key in task)
             names += ["plan"] * planned + ["change"] * changing
     assert names[0] == "plan", names
-    assert "change" in names or playbook == "scale_out"
+    assert "change" in names
 
 
 @pytest.mark.slow

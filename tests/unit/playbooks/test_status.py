@@ -153,20 +153,35 @@ def test_playbooks_that_switch_masters_end_by_showing_them() -> None:
     ]
 
 
-def test_the_module_keeps_the_output_of_commands_that_find_a_fault() -> None:
-    class WithInput(Played):
-        def run_command(self, command: list[str], data: str = "") -> tuple[int, str, str]:
-            return super().run_command(command)
+class WithInput(Played):
+    def run_command(self, command: list[str], data: str = "") -> tuple[int, str, str]:
+        return super().run_command(command)
 
+
+STATUS = "status --expect - --down-after 5"
+
+
+@pytest.mark.parametrize(
+    ("ask", "command"), [("everything", STATUS), ("servers", f"{STATUS} --no-groups")]
+)
+def test_the_module_keeps_the_output_of_commands_that_find_a_fault(ask: str, command: str) -> None:
     responses = {
+        command: (2, "", "Error: No such command"),
         "cluster nameservers": (1, '{"nameservers": []}', "error: one is down"),
         "cluster list": (4, "", "error: nobody"),
         f"pair status broker-a --replica {';'.join(ADDRESSES.values())}": (1, printed(HEALTHY), ""),
-        "status --expect - --down-after 5": (2, "", "Error: No such command"),
     }
-    played = WithInput(responses, servers=f.expected_servers(*inventory()), everything=True)
+    played = WithInput(responses, servers=f.expected_servers(*inventory()), ask=ask)
     found = run("rmq_status", played)["printed"]
     assert (found["errors"], found["status"]) == (["nobody"], "")
     assert json.loads(found["nameservers"]) == {"nameservers": []}
     assert json.loads(found["pairs"][0]["stdout"]) == json.loads(printed(HEALTHY))
     assert played.asked == list(responses)
+
+
+@pytest.mark.parametrize("is_healthy", [False, True])
+def test_only_an_unhealthy_cluster_is_asked_for_the_listings_too(is_healthy: bool) -> None:
+    """The advice on a loss needs them."""
+    responses = {STATUS: (int(not is_healthy), json.dumps({"is_healthy": is_healthy}), "")}
+    played = WithInput(responses, servers=f.expected_servers(*inventory()), ask="everything")
+    assert ("pairs" in run("rmq_status", played)["printed"]) != is_healthy

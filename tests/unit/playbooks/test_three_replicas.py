@@ -86,14 +86,11 @@ def test_a_zone_with_two_replicas_matters_if_both_can_be_in_sync(takeover: str, 
 # -- planned work ----------------------------------------------------------------------------------
 
 
-def test_learners_are_patched_and_restarted_first() -> None:
+def test_learners_are_patched_first() -> None:
     hostvars, groups = three()
-    roles = {ONE: "slave", TWO: "master", THREE: "learner"}
-    for host in HOSTS:
-        groups[f"brokers_restart_{f.current_role(hostvars, host, roles)}"] = [host]
-        hostvars[host]["patch_found"] = {}
+    for host, role in zip(HOSTS, ("slave", "master", "learner"), strict=True):
+        hostvars[host] |= {"patch_found": {}, "brokers_today": {"results": [{"role": role}]}}
     assert f.patch_order(hostvars, groups, HOSTS, True) == ["a2", "a0", "a1"]
-    assert f.restart_plan(groups, HOSTS).startswith("plan: restart a2, a0, a1,")
 
 
 def test_a_reboot_needs_no_downtime_if_a_learner_steps_in_or_is_the_one_to_reboot() -> None:
@@ -197,8 +194,3 @@ def test_planned_work_waits_for_a_learner_that_can_step_in(
 
 def test_a_master_that_knows_the_learners_old_address_may_restart() -> None:
     assert ask_state(ONE, "removable", [ONE, TWO, "10.0.0.9:10911"], NOT_READY)["missing"] == []
-
-
-def test_no_replica_restarts_while_a_third_runs_that_the_inventory_lacks() -> None:
-    (missing,) = ask_state(TWO, "removable", [ONE, TWO])["missing"]
-    assert missing.startswith("broker-a/3 runs, but the inventory lacks it")

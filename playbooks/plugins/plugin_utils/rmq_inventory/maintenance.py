@@ -110,8 +110,8 @@ def downtime_reasons(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -
 def patch_order(hostvars: HostVars, groups: Groups, hosts: Sequence[str], every: bool) -> list[str]:
     """Return the hosts to patch, each once: nameservers, learners, slaves, masters, all others.
 
-    Hosts that need no update or reboot are left out, unless `every` is set. An earlier task has put
-    the brokers' hosts into a group for their current role, such as `brokers_restart_master`.
+    Hosts that need no update or reboot are left out, unless `every` is set. An earlier task has
+    noted the current role of each broker in `brokers_today`.
     """
 
     def rank(host: str) -> int:

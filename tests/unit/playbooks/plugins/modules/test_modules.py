@@ -1,6 +1,5 @@
 """Modules as functions: with a command line that is played, and a unit's files in a directory."""
 
-import hashlib
 from pathlib import Path
 from typing import Any
 
@@ -51,19 +50,6 @@ def test_pair_module_check_mode_is_a_dry_run() -> None:
     played = Played({f"{words} --dry-run": response}, **PAIR, verb="switchover", check_mode=True)
     assert run("rmq_pair", played)["plan"] == {"loss": "nothing"}
     assert played.asked == [f"{words} --dry-run"]
-
-
-def test_unit_stamp_is_compared_with_the_files_on_disk(tmp_path: Path) -> None:
-    """Release and hashes of its files; an edit shows, and an edit that was undone does not."""
-    service = plugin("modules/rmq_service.py")
-    config, stamp = tmp_path / "broker.toml", tmp_path / "started"
-    config.write_text("a = 1\n")
-    digest = hashlib.sha256(b"a = 1\n").hexdigest()
-    stamp.write_text(f"release /opt/broker-trio/0.1.0-x\n{digest}  {config}\n")
-    assert service.wanted([str(config)], "0.1.0-x") == service.noted(str(stamp))
-    config.write_text("a = 2\n")
-    assert service.wanted([str(config)], "0.1.0-x") != service.noted(str(stamp))
-    assert service.noted(str(tmp_path / "none")) == {}
 
 
 class Syncing(Played):

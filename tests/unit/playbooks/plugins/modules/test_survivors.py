@@ -55,7 +55,7 @@ def test_pair_with_both_replicas_or_a_majority_is_not_forced():
 
 def test_nameservers_that_still_respond_are_not_replaced():
     result = recover(build_replica(2, nameservers=["old:1"]), responding=["old:1"])
-    assert "replace_nameserver" in result["msg"]
+    assert "replace them with the playbook site" in result["msg"]
 
 
 def test_store_of_a_stopped_broker_is_not_declared_lost():

@@ -101,15 +101,3 @@ def test_mistake_in_a_pairs_retention_is_refused(value: object, problem: str) ->
     hostvars, groups = pair_of(0, 1)
     hostvars["a0"]["broker_retention"] = value
     assert any(problem in line for line in f.cluster_problems(hostvars, groups))
-
-
-def test_scale_out_misses_no_topic_where_it_does_not_belong() -> None:
-    rows = '{"topics": [{"topic": "audit", "brokers": 1}, {"topic": "orders", "brokers": 2}]}'
-
-    def misses(broker: str, *placement: Any) -> bool:
-        added = {"nameservers": [], "brokers": [broker], "removed": []}
-        return "not on every broker" in "".join(f.scale_summary(rows, added, *placement))
-
-    assert misses("broker-b", [], ["archive"])
-    assert not misses("broker-b", AUDIT, ["archive"])
-    assert not misses("archive", [], ["archive"])
