@@ -68,6 +68,7 @@ async def test_new_nameservers_are_in_force_and_another_key_waits(rocketmq, tmp_
             "nameservers": [new],
             "peers": [],
             "pending_restart": ["log_json"],
+            "pending_reload": [],
             "waiting": "",
         }
         if role == "console":  # tests/sim/cluster/test_new_nameservers.py has the other two.
