@@ -135,7 +135,7 @@ def main() -> None:
         if not delays:
             break
         if time.monotonic() - began > module.params["patience"]:
-            text = "not in force after %d s: %s; next: fix that, and run this playbook again"
+            text = "not in force after %d s: %s; fix that, and run this playbook again"
             module.fail_json(
                 msg=text % (module.params["patience"], "; ".join(delays)), changed=bool(diffs)
             )

@@ -15,10 +15,6 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         "fleet/test_scaling.py", "test_decommissioned_hosts_can_leave_the_inventory",
         'small.left_out |= set(FIRST_PAIR)\n    small.play("site")',
     ),
-    "next: remove it from the inventory": (
-        "fleet/test_three_replicas.py", "test_third_replica_is_removed_although_it_is_the_master",
-        'type_section(small, "Remove a third replica", delete_host)',
-    ),
     "next: restore any other lost pair, then run the playbook site": (
         "fleet/test_backup.py", "test_destroyed_cluster_comes_back_from_its_backup",
         'small.play("site")',
@@ -45,7 +41,7 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
     ),
     "next: {advise_on_host(": (
         "fleet/test_team.py", "test_dead_nameserver_is_left_out_and_then_replaced",
-        'team.play("replace_nameserver")',
+        'replaced = team.play("site")',
     ),
     "next: {secure_command(variables)} --encrypt": (
         "fleet/test_team.py", "test_lost_vault_and_ca_are_recovered_without_losing_a_message",
