@@ -14,7 +14,8 @@ argument_specs:
       broker_id:
         type: int
         default: 0
-        description: Initial role, 0 for master, 1 for slave and 2 for the learner of three replicas. Failovers change the roles. A deployed pair may keep any two.
+        description: >-
+          Initial role, 0 for master, 1 for slave and 2 for the learner of three replicas. Failovers change the roles. A deployed pair may keep any two.
       broker_instances:
         type: list
         elements: dict
