@@ -115,11 +115,12 @@ def list_simple_cuts() -> list[Cut]:
     return cuts
 
 
-def draw_case_of_three(rng: Entropy) -> Case:
+def draw_case_of_three(seed: int, rng: Entropy) -> Case:
     """Draw one of the 2²⁴ cuts of three replicas.
 
-    A third are splits of all hosts into two sides. Another third cut one or two replicas from most
-    nameservers, and leave replication alone, so that only the choice of members is at stake.
+    Of three consecutive seeds, one splits all hosts into two sides. Another cuts a member from most
+    nameservers, and sometimes a second replica, so that only the choice of members is at stake.
+    Every second of those has no outage, which would change the members anyway.
     """
     replicas = (*BROKERS, LEARNER)
     directions = [
@@ -127,19 +128,22 @@ def draw_case_of_three(rng: Entropy) -> Case:
         for ends in permutations((*replicas, *NAMESERVERS), 2)
         if set(ends) & set(replicas)
     ]
-    kind = rng.choice(("split", "nameservers", "any"))
+    kind = ("nameservers", "split", "any")[seed % 3]
     if kind == "split":
         side = rng.sample((*replicas, *NAMESERVERS), rng.randint(1, 3))
         cut = [one for one in directions if (one.source in side) != (one.target in side)]
     elif kind == "nameservers":
         cut = []
-        for replica in rng.sample(replicas, rng.randint(1, 2)):
+        member = rng.choice(BROKERS)
+        for replica in sorted({member, rng.choice(replicas)}):
             missed = tuple(rng.sample(NAMESERVERS, rng.randint(2, 3)))
             outgoing, incoming = _between(replica, missed)
             cut += rng.choice((outgoing, incoming, outgoing + incoming))
     else:
         cut = rng.sample(directions, rng.randint(1, len(directions) // 2))
     variation = rng.choice(VARIATIONS)
+    if kind == "nameservers" and seed % 2 == 0:
+        variation = variation._replace(outage=None)
     if variation.outage is not None:
         variation = variation._replace(outage=variation.outage._replace(host=rng.choice(replicas)))
     return Case(tuple(cut), variation)

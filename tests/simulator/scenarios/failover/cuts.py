@@ -62,7 +62,7 @@ async def pair_auto_cuts(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def three_cuts(world: World, *, plant: Plant = sound) -> PassedRun:
     """Connections of three replicas are blocked for good: two that can serve are in sync."""
-    case = draw_case_of_three(world.rng("cut"))
+    case = draw_case_of_three(world.seed, world.rng("cut"))
     return await hold(world, case.cut, case.vary(world.rng("variation")), plant, replicas=3)
 
 

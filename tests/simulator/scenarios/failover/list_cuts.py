@@ -39,7 +39,7 @@ async def three_list_cuts(world: World, *, plant: Plant = sound) -> PassedRun:
     """A nameserver is replaced during a cut: nothing is lost, and nothing gets stuck."""
     run = Unattended(world, mode_of(world, SYNCHRONOUS), plant, replicas=3)
     pair = run.pair
-    case = draw_case_of_three(world.rng("cut"))
+    case = draw_case_of_three(world.seed, world.rng("cut"))
     variation = case.vary(world.rng("variation"))
     staying = run.rng.sample(NAMESERVERS, 2)
     between = run.rng.choice((staying, [*NAMESERVERS, SPARE_NAMESERVER]))
