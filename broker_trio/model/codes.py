@@ -200,6 +200,7 @@ class RequestCode(IntEnum):
     DISMISS_DEAD_LETTERS = 26_160  # ours: see broker/balance/dismissals.py
     READ_LITE_TOPIC = 26_161  # ours: messages of one lite topic, without a reservation
     GET_ALL_KV_CONFIG = 26_190  # ours: the key-value settings of all namespaces
+    GET_KEY_QUEUES = 26_191  # ours: see namesrv/routes/key_queue_copy.py
     LIST_TIMERS = 26_311  # ours: pending timers, see wire/timers.py
     ACCOUNTS = 26_201  # ours: servers compare and merge their tables of accounts
     ACCESS = 26_202  # ours, as 26_203: see wire/access/reports.py

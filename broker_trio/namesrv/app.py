@@ -4,9 +4,9 @@
     run     drop silent brokers every `scan_interval_s`, those of a closed connection at once
     stop    accept no connections -> send the last responses -> close HTTP
 
-Nameservers share no routes: brokers register with each of them. Only the key-value settings and the
-epoch records of pairs are on disk. After a restart the route table is empty, and complete
-again within one registration interval.
+Nameservers share no routes: brokers register with each of them. The key-value settings, the
+epoch records of pairs, drains and key queues are on disk. After a restart the route table is empty,
+and complete again within one registration interval.
 """
 
 from collections.abc import Sequence
@@ -31,6 +31,7 @@ from broker_trio.namesrv.metrics import NameserverSource
 from broker_trio.namesrv.pairs.epoch_service import EpochService
 from broker_trio.namesrv.pairs.probing import ReplicaProbes
 from broker_trio.namesrv.proxies import ProxyList
+from broker_trio.namesrv.routes.key_queue_copy import KeyQueueCopy
 from broker_trio.namesrv.routes.key_queue_file import KeyQueueFile
 from broker_trio.namesrv.routes.live import LiveBroker
 from broker_trio.namesrv.routes.requests import BrokerRequests, RouteRequests
@@ -124,7 +125,17 @@ class NameserverApp:
         self.epoch_service = EpochService(clock, disk, config.witness, self.table, self._probes)
         self.epoch_service.on_master.append(self.table.fence)
         self.table.master_of = self._master_of
-        asked = (brokers, routes, admin, facts, proxies, self.epoch_service, self.access)
+        self._copy = KeyQueueCopy(self._key_queue_file, self.table, self.epoch_service.others)
+        asked = (
+            brokers,
+            routes,
+            admin,
+            facts,
+            proxies,
+            self.epoch_service,
+            self._copy,
+            self.access,
+        )
         self.dispatcher = Dispatcher(
             [route for each in asked for route in each.routes()],
             self.access.gate,
@@ -164,13 +175,14 @@ class NameserverApp:
     async def _serve(self, stopping: trio.Event, task_status: trio.TaskStatus[None]) -> None:
         self._disk.lock()
         self.kv.load()
-        self._key_queue_file.load()
+        self._key_queue_file.load(is_new=self._config.witness.new)
         self.access.load(self._accounts, is_new=self._config.witness.new)
         self.epoch_service.load()
         self.recorder.open(self._config.name)
         client = self.access.client()
         async with client, trio.open_nursery() as services:
             await self.access.start(services)
+            await services.start(self._copy.run, self.access.client())
             await services.start(self.lag.run)
             services.start_soon(self.epoch_service.run, client)
             services.start_soon(self._probes.run)

@@ -1,7 +1,8 @@
 """Saves the key queues of all topics, so that a restarted nameserver knows of absent brokers.
 
-Only a drain waits for the file. A nameserver that lacks it, or its last change, learns a broker's
-queues when that registers. Until then our senders get them from the other nameservers.
+Only a drain waits for the file. A nameserver that lacks the last change learns a broker's queues
+when that registers. Until then our senders get them from the other nameservers. One that lacks the
+whole file copies it from them (key_queue_copy.py).
 """
 
 from typing import Final, final
@@ -25,22 +26,29 @@ class KeyQueueFile:
     """Loads and saves the `key_queues`, `last_addresses` and `drained` of a route table."""
 
     def __init__(self, disk: Disk, table: RouteTable) -> None:
+        self.awaits_copy = False  # saved too, so that a restart does not end the wait
         self._disk = disk
         self._table = table
         self._saved = SavedKeyQueues()
-        self._saved_revision: tuple[int, int, int, list[str]] = (0, 0, 0, [])
+        self._saved_revision: tuple[object, ...] = (0, 0, 0, [], False)
         self._is_failing = False
         self._saving = trio.Lock()
 
-    def load(self) -> None:
-        """Read the file, if there is one. A damaged one does not stop the nameserver."""
+    def load(self, *, is_new: bool) -> None:
+        """Read the file, if there is one. A damaged one does not stop the nameserver.
+
+        `is_new` says that this is the cluster's first start, so there is nothing to copy.
+        """
         if not self._disk.exists(FILE):
+            self.awaits_copy = not is_new
             return
         try:
             self._saved = msgspec.json.decode(self._disk.read(FILE), type=SavedKeyQueues)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OSError) as error:
             log.warning("key_queues.not_loaded", path=FILE, problem=str(error))
+            self.awaits_copy = True
         else:
+            self.awaits_copy = self._saved.awaits_copy
             self._table.key_queues.restore(self._saved)
             self._table.last_addresses.restore(self._saved.addresses)
             self._table.drained = dict.fromkeys(self._saved.drained)
@@ -57,20 +65,33 @@ class KeyQueueFile:
             await self._write()
             return not self._is_failing
 
-    async def _write(self) -> None:
+    async def build(self) -> SavedKeyQueues:
+        """Return what the file should hold now."""
         key_queues = self._table.key_queues
-        addresses = self._table.last_addresses
-        drained = list(self._table.drained)
-        revision = (self._table.topics.revision, key_queues.revision, addresses.revision, drained)
-        if revision == self._saved_revision:
-            return
+        awaits_copy = self.awaits_copy  # Read first: a copy may arrive during the loop.
         kept = {}
         for name in key_queues.list_brokers():
             kept[name] = key_queues.count_at(name)
             await trio.lowlevel.checkpoint()  # A broker may have thousands of topics.
-        saved = msgspec.structs.replace(
-            key_queues.build_saved(kept), addresses=dict(addresses.table), drained=drained
+        return msgspec.structs.replace(
+            key_queues.build_saved(kept),
+            addresses=dict(self._table.last_addresses.table),
+            drained=list(self._table.drained),
+            awaits_copy=awaits_copy,
         )
+
+    async def _write(self) -> None:
+        table = self._table
+        revision = (
+            table.topics.revision,
+            table.key_queues.revision,
+            table.last_addresses.revision,
+            list(table.drained),
+            self.awaits_copy,
+        )
+        if revision == self._saved_revision:
+            return
+        saved = await self.build()
         try:
             if saved != self._saved:
                 await self._disk.replace(FILE, msgspec.json.encode(saved))

@@ -40,6 +40,7 @@ class SavedKeyQueues(msgspec.Struct, frozen=True):
     spare: dict[str, list[str]] = {}  # broker names by topic
     addresses: dict[str, dict[str, int]] = {}  # the table of last_addresses.py
     drained: list[str] = []  # `RouteTable.drained`
+    awaits_copy: bool = False  # it may lack what the other nameservers have: key_queue_copy.py
 
 
 @final
@@ -53,6 +54,7 @@ class KeyQueueTable:
         self._kept: dict[str, dict[str, int]] = {}
         self._planned: dict[str, PlannedQueues] = {}
         self._keyless: dict[str, None] = {}
+        self._keys_returned: dict[str, None] = {}  # since the start; `merge` must not undo that
         self._spare: dict[str, list[str]] = {}
         self._ordered: dict[str, set[str]] = {}  # by broker name: its topics for ordered messages
 
@@ -157,6 +159,9 @@ class KeyQueueTable:
         if is_keyless:
             self._keyless[broker_name] = None
             limit_brokers(self._keyless)
+        else:
+            self._keys_returned[broker_name] = None
+            limit_brokers(self._keys_returned)
         self.revision += 1
 
     def forget(self, topic: str) -> None:
@@ -184,6 +189,28 @@ class KeyQueueTable:
         self._keyless = dict.fromkeys(saved.keyless)
         self._spare = dict(saved.spare)
         self.revision += 1
+
+    def merge(self, theirs: SavedKeyQueues) -> None:
+        """Add another nameserver's entries, except those that registrations here have outdated."""
+        registered = set(self._topics.broker_names())
+        for name, counts in theirs.kept.items():
+            if name not in registered or self._is_read_only(name):
+                self._kept[name] = self._kept.get(name, {}) | counts
+        limit_brokers(self._kept)
+        for name in theirs.keyless:
+            if name not in self._keys_returned:
+                self.set_keyless(name, is_keyless=True)
+        self._spare = theirs.spare | self._spare
+        self._planned = theirs.planned | self._planned
+        for name in registered:
+            self.note_registered(name, self._topics.of_broker(name))
+        self.revision += 1
+
+    def _is_read_only(self, broker_name: str) -> bool:
+        """Whether the broker has registered as read-only as a whole, which a wipe is not."""
+        own = self._topics.get(broker_name, broker_name)
+        is_wiped = broker_name in self._write_taken.get(broker_name, ())
+        return own is not None and not own.writable and not is_wiped
 
 
 def limit_brokers(table: dict[str, None] | dict[str, dict[str, int]]) -> None:

@@ -46,3 +46,9 @@ class LastAddresses:
 
     def restore(self, saved: Mapping[str, IdsByAddress]) -> None:
         self.table = dict(saved)
+
+    def merge(self, theirs: Mapping[str, IdsByAddress]) -> None:
+        """Add the broker names that only another nameserver has seen."""
+        entries = list({**theirs, **self.table}.items())
+        self.table = dict(entries[-KEPT_BROKERS_MAX:])
+        self.revision += 1

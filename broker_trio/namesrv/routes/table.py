@@ -35,7 +35,12 @@ from broker_trio.model.topic import DataVersion
 from broker_trio.namesrv.config import RoutesSection
 from broker_trio.namesrv.routes import registration
 from broker_trio.namesrv.routes.intake import SLICE, Prepared, Topics, prepare
-from broker_trio.namesrv.routes.key_queues import KeyQueueTable, PlannedQueues, limit_brokers
+from broker_trio.namesrv.routes.key_queues import (
+    KeyQueueTable,
+    PlannedQueues,
+    SavedKeyQueues,
+    limit_brokers,
+)
 from broker_trio.namesrv.routes.last_addresses import LastAddresses
 from broker_trio.namesrv.routes.live import LiveBroker, LiveBrokers
 from broker_trio.namesrv.routes.registration import Registered, Registration, Result, check_count
@@ -55,6 +60,7 @@ class RouteTable:
         self.live = LiveBrokers()
         self.wiped: set[str] = set()  # broker names whose write permission an operator took away
         self.drained: dict[str, None] = {}  # broker names, registered or not; the oldest first
+        self._undrained: dict[str, None] = {}  # since the start; `merge` must not undo that
         self._write_taken: dict[str, set[str]] = {}  # By broker name: the topics made read-only.
         self.key_queues = KeyQueueTable(self.topics, self._write_taken)
         self.last_addresses = LastAddresses()
@@ -482,10 +488,20 @@ class RouteTable:
         then differs from that of a nameserver with which the broker has registered since.
         """
         self.drained.pop(broker_name, None)
+        self._undrained[broker_name] = None
+        limit_brokers(self._undrained)
         count = yield from self._change_perms(broker_name, is_writable=True)
         self.wiped.discard(broker_name)
         self._write_taken.pop(broker_name, None)
         return count
+
+    def merge(self, theirs: SavedKeyQueues) -> None:
+        """Add the drains, key queues and last addresses of another nameserver."""
+        self.key_queues.merge(theirs)
+        self.last_addresses.merge(theirs.addresses)
+        for name in theirs.drained:
+            if name not in self._undrained:
+                at_once(self.wipe_write_perm(name, is_drain=True))
 
     def _change_perms(self, broker_name: str, *, is_writable: bool) -> Slices[int]:
         """Change the permission of all topics of a broker, in slices; return their number.

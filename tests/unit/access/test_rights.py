@@ -53,7 +53,7 @@ OURS = {
     (306, 316, 329, 26_111): "Update Cluster:own",
     (25, 318, 3001, 3002, 3003, 3005, 3006, 3007, 3008, 3010): " administrators",
     (26_004, 26_005, 26_011, 26_203, 26_330, 26_331, 26_333, 26_334): " administrators",
-    (26_001, 26_002, 26_006, 26_007, 26_420, 26_201): " the cluster's own servers",
+    (26_001, 26_002, 26_006, 26_007, 26_420, 26_191, 26_201): " the cluster's own servers",
 }
 BY_CODE = {code: text for codes, text in OURS.items() for code in codes}
 

@@ -30,7 +30,7 @@ def test_every_code_of_the_nameserver_has_a_route() -> None:
     """The dispatcher knows RocketMQ's nameserver codes, ours, and no controller code."""
     codes = (105, 103, 104, 322, 904, 217, 106, 206, 224, 304, 311, 312, 313, 100, 101, 102)
     codes += (219, 205, 327, 216, 318, 319, 901, 26_001, 26_002, 26_003, 26_005, 26_100)
-    codes += (26_110, 26_111, 26_190, 26_202, 26_203, 26_420)
+    codes += (26_110, 26_111, 26_190, 26_191, 26_202, 26_203, 26_420)
     assert set(Nameserver().app.dispatcher.routes) == set(codes)
 
 
