@@ -5,8 +5,8 @@ These three are the live settings. Stricter values can delete unread messages, s
 the module twice: `compared` before it writes the new file, to count that loss, and `reloaded`
 afterwards.
 
-Both steps run `broker-trio cluster config`. Its comparison has, for each replica, the `changes`, a
-`refusal` if the file is invalid, and whether it `needs_restart`. `losses` are sentences on what
+Both steps run `broker-trio cluster config`. Its comparison has, for each replica, the `changes`, and a
+`refusal` if the file is invalid. `losses` are sentences on what
 would be deleted, and `unread` is the number of those messages.
 """
 
@@ -78,10 +78,6 @@ changes:
   description: The key of each live setting that differs, with its value before and after.
   returned: success
   type: list
-is_live:
-  description: Whether the broker has confirmed that the file needs no restart.
-  returned: when compared
-  type: bool
 allowed_unread:
   description: The most unread messages that the reload may delete.
   returned: when compared, unless any loss is accepted
@@ -134,7 +130,7 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
     preview = result.data["replicas"][address]
     if preview["refusal"]:
         cli.fail("%s refuses these settings: %s" % (address, preview["refusal"]), rc=REFUSED)
-    compared = {"changes": preview["changes"], "is_live": not preview["needs_restart"]}
+    compared = {"changes": preview["changes"]}
     losses = result.data["losses"]
     if losses:
         text = "with %s, %s" % (describe_changes(preview["changes"]), "; ".join(losses))
@@ -174,7 +170,7 @@ def report_uncounted(params: dict[str, Any], reason: str) -> dict[str, Any]:
 
     It has only the section `[store]` of the old and new file, since others may hold secrets.
     """
-    result = {"changes": [], "is_live": False}
+    result = {"changes": []}
     path = Path(params["path"])
     if params["delete_unread"] or not path.is_file():
         return result

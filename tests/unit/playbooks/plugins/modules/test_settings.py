@@ -37,8 +37,7 @@ def previewed(*losses, **fields):
 
 def test_only_live_changes_need_no_restart():
     compared = run("rmq_settings", comparing(previewed()))
-    assert compared == {"changes": [SHORTER], "is_live": True, "allowed_unread": 0}
-    assert not run("rmq_settings", comparing(previewed(needs_restart=["trace_on"])))["is_live"]
+    assert compared == {"changes": [SHORTER], "allowed_unread": 0}
 
 
 def test_a_loss_by_undoing_a_live_change_stops_the_run_unless_it_is_accepted():
@@ -103,7 +102,7 @@ def test_what_the_broker_refuses_is_never_accepted():
 
 def test_a_silent_broker_is_left_to_a_restart_with_a_warning():
     host = comparing((4, "", "error: no response"))
-    assert run("rmq_settings", host) == {"changes": [], "is_live": False}
+    assert run("rmq_settings", host) == {"changes": []}
     assert "were not compared: no response" in host.warned[0]
 
 
@@ -115,7 +114,7 @@ def test_drift_does_not_call_a_silent_broker_the_same():
 def test_a_stopped_broker_is_not_asked():
     host = comparing(previewed(LOSS))
     host.is_running = False
-    assert (run("rmq_settings", host)["is_live"], host.asked) == (False, [])
+    assert (run("rmq_settings", host)["changes"], host.asked) == ([], [])
 
 
 def test_check_mode_shows_the_values_and_reloads_nothing():
