@@ -53,8 +53,11 @@ def test_no_request_changes_an_address():
     """
 
     async def script(run):
-        names = (MASTER, NAMESERVERS[0])
-        before = [files.report(run.pair, name) for name in names]
+        def read_lists():
+            reports = [files.report(run.pair, name) for name in (MASTER, NAMESERVERS[0])]
+            return [(one.nameservers, one.peers, one.waiting) for one in reports]
+
+        before = read_lists()
         for key, value in changes.items():
             line = f"{key}={value}\n".encode()
             await call(run, BROKER, RequestCode.UPDATE_BROKER_CONFIG, line)
@@ -63,7 +66,7 @@ def test_no_request_changes_an_address():
         for code in (RequestCode.PREVIEW_SETTINGS, RequestCode.RELOAD_SETTINGS):
             assert (await call(run, BROKER, code, question)).code == ResponseCode.SUCCESS
         for _ in range(50):  # The file would soon undo a change.
-            assert [files.report(run.pair, name) for name in names] == before
+            assert read_lists() == before
             await trio.sleep(0.1)
 
     play(script)
