@@ -72,7 +72,9 @@ def test_rollback_of_an_unfinished_upgrade_leaves_only_the_old_release(
 ) -> None:
     with booted("rollback", HostCounts(pairs=1, nameservers=1)) as lab:
         fleet = Small(lab, installed(COMMITS[PREVIOUS_VERSION]).bundle, tmp_path)
+        fleet.controller = installed(COMMITS[PREVIOUS_VERSION])
         fleet.play("site")
+        fleet.controller = installed()
         (old,) = read_releases(fleet)
         fleet.program("produce", KEPT, text="".join(f"{each}\n" for each in SENT))
         fleet.bundle = installed().bundle

@@ -34,7 +34,7 @@ class Restart(msgspec.Struct, frozen=True, kw_only=True):
 
 def list_reasons(wanted: Server, deployed: DeployedServer) -> list[str]:
     """Return what a running server takes only when it starts. Empty if it needs no restart."""
-    if wanted.release != deployed.release:
+    if wanted.release not in ("", deployed.release):  # A run of monitors alone chooses none.
         return [f"the release {wanted.release}"]
     keys = _list_changed_keys(wanted, deployed)
     if len(keys) > KEYS_SHOWN_MAX:

@@ -48,6 +48,11 @@ def is_older(release: str, other: str) -> bool:
     return bool(version) and version < version_of(other)
 
 
+def is_previous_version(release: str) -> bool:
+    """Whether a release lacks the newest commands, and takes no new list while it runs."""
+    return is_older(release, "0.14.0")
+
+
 def old_release_refusal(
     hostvars: HostVars, groups: Groups, registered: Sequence[str], wanted: Iterable[str]
 ) -> str:

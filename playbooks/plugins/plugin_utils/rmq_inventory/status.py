@@ -148,7 +148,7 @@ def status_report(hostvars: HostVars, groups: Groups, asked: TaskResult) -> dict
         concerns = (*own, *status.concerns)
         status = replace(status, concerns=concerns, is_healthy=False, needs_person=True)
     if "status" in printed and "pairs" not in printed:  # A healthy cluster has lost nothing.
-        loss = {"playbook": "", "lines": [], "brokers": []}
+        loss: dict[str, Any] = {"playbook": "", "lines": [], "brokers": []}
     else:
         listings = parsed(printed.get("nameservers", "")) | parsed(printed.get("brokers", ""))
         loss = loss_advice(hostvars, groups, listings, printed.get("pairs", []))
