@@ -20,7 +20,7 @@ from broker_trio.ops.connection.run import ClusterTarget
     "expected",
     type=BrokerName(),
     multiple=True,
-    help="Fail without this broker. A dry run plans as if it ran.",
+    help="Fail unless this broker is registered. A dry run plans for it as a new one.",
 )
 @yes_option
 @dry_run_option

@@ -30,7 +30,8 @@ def read_expected(text: str) -> tuple[str, BrokerRetention]:
     type=read_expected,
     multiple=True,
     metavar="BROKER:HOURS[:reserved]",
-    help="Fail without this broker. A dry run plans as if it ran with this retention.",
+    help="Fail unless this broker is registered. A dry run plans for it as a new one, with this "
+    "retention.",
 )
 @yes_option
 @dry_run_option
