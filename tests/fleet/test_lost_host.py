@@ -236,7 +236,7 @@ def test_java_follows_the_master_through_the_balancer(fleet: ThreeHosts) -> None
             )
             before = len(java.ask(fleet, "got", KEPT, count=100, ms=90_000))
             fleet.lab.power_off(fleet.master())
-            java.ask(fleet, "got", KEPT, count=before + 300, ms=120_000)
+            after = len(java.ask(fleet, "got", KEPT, count=before + 300, ms=120_000))
             java.ask(fleet, "enough", KEPT)
             sent = load.result(60)
 
@@ -247,5 +247,5 @@ def test_java_follows_the_master_through_the_balancer(fleet: ThreeHosts) -> None
         finally:
             java.close()
     figure("Java, HAProxy, three replicas", sends_s=sent["gap"] / 1000, failed=sent["failed"])
-    assert len(sent["acked"]) >= before + 300
+    assert after >= before + 300
     assert sent["gap"] < 20_000  # Without the balancer, Java waits up to 30 s for its next route.
