@@ -15,6 +15,7 @@ ROOT = Path(__file__).parents[2]
 SOURCES = sorted([*(ROOT / "broker_trio").rglob("*.py"), *(ROOT / "playbooks").rglob("*.py")])
 NAMED_TUPLE_API = {"_asdict", "_replace", "_fields", "_field_defaults", "_make"}
 DOCUMENTED = {"_exit", "_current_frames", "_typeshed"}  # of os, of sys, and of type checkers
+ACTION_BASES = {"normal.ActionModule", "ShellAction"}
 EXCEPTIONS = {
     # Trio has no public way to order its tasks by a seed, or to let a clock jump to our alarms.
     "broker_trio/sim/simulate.py": {"_core", "_ALLOW_DETERMINISTIC_SCHEDULING", "_r"},
@@ -102,3 +103,5 @@ def ansible_classes(nodes):
             module = importlib.import_module(node.module)
             imported = (getattr(module, alias.name, None) for alias in node.names)
             yield from filter(inspect.isclass, imported)
+        elif isinstance(node, ast.ClassDef) and ACTION_BASES & set(map(ast.unparse, node.bases)):
+            yield importlib.import_module("ansible.plugins.action.normal").ActionModule
