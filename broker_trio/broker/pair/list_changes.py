@@ -132,7 +132,7 @@ class ListChanges:
         replica = self._replica
         problem = f"{replica.peer} is the in-sync slave"
         if not replica.settings.learners_step_in:
-            return f"{problem}, and no learner steps in by itself: broker-trio pair degrade"
+            return f"{problem}, and no learner steps in by itself: broker-trio degrade"
         obstacles = []
         replica.peers.leaving = leaving
         try:

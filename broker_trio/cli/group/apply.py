@@ -34,11 +34,11 @@ def apply(
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
-    """Create, change and delete the groups that FILE lists; - is standard input.
+    """Create, change and delete the groups that FILE lists.
 
-    FILE is JSON or YAML, and lists groups as `groups_of_consumers` in an inventory does. Other
-    groups are left alone, and a paused group stays paused. If a change would lose more than its
-    entry accepts, no change is made.
+    FILE, or - for standard input, is JSON or YAML, and lists groups as `groups_of_consumers` in an
+    inventory does. Other groups are left alone, and a paused group stays paused. If a change would
+    lose more than its entry accepts, no change is made.
     """
     entries = read_entries(file, "group", read_groups)
     plan = partial(plan_groups, entries=entries, expected=expected, dry_run=dry_run)

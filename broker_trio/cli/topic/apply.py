@@ -22,12 +22,18 @@ def read_expected(text: str) -> tuple[str, BrokerRetention]:
     return found[1], BrokerRetention(int(found[2]), is_reserved=bool(found[3]))
 
 
+def check_expected(text: str) -> str:
+    """Keep the text, so that advice can repeat the command. Raises `ValueError`."""
+    read_expected(text)
+    return text
+
+
 @click.command()
 @click.argument("file", type=click.File("rb"))
 @click.option(
     "--expect",
     "expected",
-    type=read_expected,
+    type=check_expected,
     multiple=True,
     metavar="BROKER:HOURS[:reserved]",
     help="Fail unless this broker is registered. A dry run plans for it as a new one, with this "
@@ -39,17 +45,20 @@ def read_expected(text: str) -> tuple[str, BrokerRetention]:
 def apply(
     *,
     file: BinaryIO,
-    expected: tuple[tuple[str, BrokerRetention], ...],
+    expected: tuple[str, ...],
     yes: bool,
     dry_run: bool,
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
-    """Create, change and delete the topics that FILE lists; - is standard input.
+    """Create, change and delete the topics that FILE lists.
 
-    FILE is JSON or YAML, and lists topics as `topics` in an inventory does. Other topics are left
-    alone. If a change would lose more than its entry accepts, no change is made.
+    FILE, or - for standard input, is JSON or YAML, and lists topics as `topics` in an inventory
+    does. Other topics are left alone. If a change would lose more than its entry accepts, no change
+    is made.
     """
     entries = read_entries(file, "topic", read_topics)
-    plan = partial(plan_topics, entries=entries, expected=dict(expected), dry_run=dry_run)
+    plan = partial(
+        plan_topics, entries=entries, expected=dict(map(read_expected, expected)), dry_run=dry_run
+    )
     apply_plan(target, plan, yes=yes, dry_run=dry_run, as_json=as_json)

@@ -107,7 +107,7 @@ async def test_a_slave_that_missed_two_steps_is_restored_after_it_has_the_list(
 
 async def test_the_in_sync_slave_stays_listed_until_the_operator_degrades(autojump_clock, found):
     found.cluster.down.add(NEW_PEER)
-    assert "pair degrade" in await found.a.lists.take_peers((NEW_PEER,))
+    assert "broker-trio degrade" in await found.a.lists.take_peers((NEW_PEER,))
     assert found.a.replica.machine.has_learner
     await found.send_action(found.a, "degrade")
     await found.until(found.a, "owner")

@@ -13,7 +13,7 @@ from broker_trio.cli.main import COMMANDS, load
 
 TEXTS = (
     "7", "0.5", "12h", "never", "2MiB", "100/min", "a:1;b:2", "it's", "1970-01-01", "2000-01-01",
-    __file__, ".",
+    __file__, ".", "a:72:reserved",
 )  # fmt: skip
 
 

@@ -331,6 +331,9 @@ def test_preflight_refuses_durations_that_may_mean_months():
 
 
 def test_a_topic_takes_its_expiration_with_a_unit():
-    topics = [{"name": "t", "lite_expiration_minutes": each} for each in ("12h", -1, "720")]
+    topics = [
+        {"name": f"t{number}", "lite": True, "lite_expiration_minutes": each}
+        for number, each in enumerate(("12h", -1, "720"))
+    ]
     entries = filters().normalized_entries(topics, "topics")
     assert [entry["lite_expiration_minutes"] for entry in entries] == [720, -1, 720]
