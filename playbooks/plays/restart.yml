@@ -1,7 +1,7 @@
 ---
 # The rolling restart: restarts the plan's servers of `restart_kind` on the hosts of `restart_group`, in the plan's order.
-- name: Restart one {{ restart_kind }} at a time
-  hosts: "{{ groups | broker_trio.cluster.play_pattern([restart_group | default('restart_' ~ restart_kind)]) }}"
+- name: Restart, one at a time, each {{ restart_kind | default('server') }}
+  hosts: "{{ groups | broker_trio.cluster.play_pattern([restart_group | default('restart_' ~ restart_kind | default(''))]) }}"
   order: inventory
   gather_facts: false
   serial: 1

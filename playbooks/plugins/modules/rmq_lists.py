@@ -16,7 +16,7 @@ attributes:
   check_mode: {support: full, description: "Reports which files would change, and does not wait."}
   diff_mode: {support: full, description: The list of each file.}
 options:
-  kinds: {description: The kinds of servers., type: list, elements: str, choices: [nameserver, broker, proxy], required: true}
+  kinds: {description: "Any of C(nameserver), C(broker) and C(proxy).", type: list, elements: str, required: true}
   nameservers:
     description: The addresses of all nameservers as host:port. If empty, the files stay as they are.
     type: list
@@ -116,10 +116,9 @@ def find_delay(module: AnsibleModule, kind: str, instance: str, path: str) -> st
 
 
 def main() -> None:
-    kinds = {"type": "list", "elements": "str", "choices": ["nameserver", "broker", "proxy"]}
     module = AnsibleModule(
         argument_spec={
-            "kinds": {**kinds, "required": True},
+            "kinds": {"type": "list", "elements": "str", "required": True},
             "nameservers": {"type": "list", "elements": "str", "default": []},
             "patience": {"type": "int", "default": 120},
         },

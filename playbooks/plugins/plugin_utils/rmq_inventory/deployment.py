@@ -1,6 +1,6 @@
 """Hands the inventory and the hosts' facts to the package, which plans a deployment.
 
-plays/plan.yml calls these filters. It has noted in `wanted_files`, by host and
+plays/plan.yml calls these filters. It has noted in `ROLE_wanted_files`, by host and
 instance, the release and the digests of the files that the roles would write. `asked` is the result
 of the module rmq_status.
 
@@ -82,7 +82,9 @@ def _list_settings(hostvars: HostVars, groups: Groups, host: str) -> Iterator[tu
 
 
 def _describe_wanted(hostvars: HostVars, groups: Groups, host: str) -> dict[str, dict[str, Any]]:
-    files = hostvars[host].get("wanted_files", {})
+    files: dict[str, Any] = {}
+    for role in ("nameserver", "broker", "common"):
+        files |= hostvars[host].get(f"{role}_wanted_files", {})
     return {
         instance: describe_settings(kind, instance, tomllib.loads(text))
         | {"host": host, **files.get(instance, {})}

@@ -225,7 +225,7 @@ def test_a_host_cannot_choose_what_the_controller_connects_to(planted: dict[str,
 
 def want_release(found: Found, release: str, installed: list[str]) -> None:
     for host, variables in found[0].items():
-        variables["wanted_files"] = {render(found, host)[1]: {"release": release}}
+        variables["common_wanted_files"] = {render(found, host)[1]: {"release": release}}
         variables["host_now"]["facts"]["releases"] = installed
 
 
