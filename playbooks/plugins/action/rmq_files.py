@@ -5,20 +5,16 @@ digests, and tries the commands `holds`. If that shows any difference, or fails 
 module runs and decides.
 """
 
-import hashlib
 import json
 import re
 import shlex
 from typing import Any
 
 from ..module_utils.rmq_file_options import OPTIONS, describe_access
+from ..module_utils.rmq_servers import sha256_of
 from ..plugin_utils.shell_action import ShellAction
 
 DIGEST_LINE = re.compile(r"^([0-9a-f]{64})  (.*?)\r?$", re.MULTILINE)
-
-
-def sha256_of(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()
 
 
 def stamp_path(entry: dict[str, Any]) -> str:

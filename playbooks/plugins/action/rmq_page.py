@@ -13,7 +13,9 @@ OPTIONS = {
 # It verifies no certificate: the play has checked that, and it may be for another name.
 SCRIPT = """
 import http.client, ssl, sys, time, urllib.parse
-url, wanted, deadline = urllib.parse.urlsplit(sys.argv[1]), sys.argv[2], time.monotonic() + int(sys.argv[3])
+address, wanted, seconds = sys.argv[1:]
+url = urllib.parse.urlsplit(address)
+deadline = time.monotonic() + int(seconds)
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 context.check_hostname = False
 context.verify_mode = ssl.CERT_NONE
