@@ -238,7 +238,7 @@ CHOICES: Final = (
     (
         "a transaction is committed twice, or after its rollback",
         "each commit delivers the message",
-        "[the first decision wins](operating/transactions.md). In both, a committed message keeps "
+        "[the first decision wins](client/transactions.md). In both, a committed message keeps "
         "`TRAN_MSG` and loses `REAL_TOPIC` and `REAL_QID`",
     ),
     (
@@ -254,7 +254,7 @@ CHOICES: Final = (
     (
         "no producer responds to a transaction's checks",
         "it is given up after 15 checks",
-        "[it waits](operating/transactions.md#checks): only a check with a response counts",
+        "[it waits](client/transactions.md#checks): only a check with a response counts",
     ),
     (
         "a send to a parent of lite topics names none",
@@ -296,7 +296,7 @@ CHOICES: Final = (
     (
         "a popped message is not acknowledged",
         "it is copied to a pop retry topic, some seconds late",
-        "it is [delivered again where it lies](operating/pop.md), within 0.1 s",
+        "it is [delivered again where it lies](client/pop.md), within 0.1 s",
     ),
     (
         "a popped message has used up the group's `retryMaxTimes`",

@@ -18,5 +18,24 @@ modules as follows:
                           ▼
                         the index of the store, in which an idle name is only rows
 
-docs/internals/lite-storage.md has the rules.
+docs/client/lite-topics.md describes lite topics for users. These rules span several modules:
+
+- The cursor of a name in work is logged every 5 s too. If the reservations are lost, only the acks
+  since then repeat.
+- A queue is dropped after its cursor's record, and before its name's expiry. Wherever a crash cuts
+  the log, no progress is left without a record.
+- An ack from before the queue was opened ends no reservation. After a reset or an expiry, the
+  offset may be another delivery's.
+- A skip is logged with the cursor before the queue moves, so no crash keeps the move and loses its
+  count.
+- A dead letter that is sent back goes to the same name in the parent `%RETRY%group+parent`, so no
+  other group gets it. It is delivered with the offset 10^15 + n, so that any proxy's ack finds it.
+- A new master refuses pops with SUBSCRIPTION_NOT_EXIST, whereupon our proxy and client send their
+  complete sets; Apache's proxy does so within 30 s. If two clients then claim a name of an
+  exclusive group, the first to reach the new master gets it.
+- Setting the clock forward makes no name expire sooner. The time for which a broker was down is
+  added to the names' ages only once it has run for an hour again.
+- A send is refused with code 13 if its name is illegal or missing, its topic is no parent, it has a
+  delay, a transaction, a message group or a priority, or it is a batch with several names. Only the
+  copies of `topic replay` may lack a name, since they restore what the topic had.
 """

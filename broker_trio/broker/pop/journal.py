@@ -11,6 +11,10 @@ The task `ReservationJournal.run` does the following. The table `is_logged` on t
              when the records outweigh the table: a snapshot, in slices
     slave    follows the records
 
+A snapshot is also due when the log has grown by a segment, and after an hour, so that old records
+can be deleted. Retention keeps the records for at most four segments. If a needed one is deleted or
+damaged, the broker logs `pop.leases_lost`.
+
 The table of consumer offsets gets the lowest unacknowledged offset of each queue. So a pull
 consumer and Apache's broker repeat messages, and never skip one.
 """

@@ -5,10 +5,12 @@ holder:
 
     named within 30 s ─▶ its reservations last, for 3 h at most
     no longer named, or its proxy's connection closed ─▶ 10 s more, to appear at another proxy
+    named as restarted, or not named for 30 s ─▶ its reservations end at once
 
 Nothing is renewed message by message. A reservation gets its 3 h when the connection that popped it
 names the holder 35 s later. Otherwise a proxy that died with a response in its hands would leave
-messages with a client that is alive and has never seen them.
+messages with a client that is alive and has never seen them. Until then it lasts 60 s, and a pop
+with the same attempt id gets its message at once, without counting an attempt.
 
 The clients also become members of their groups, for tools and for the checks of transactions.
 """

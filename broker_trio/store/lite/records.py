@@ -8,6 +8,18 @@ property, because the index gets records without their bodies. It has a checksum
 a record has none for its properties:
 
     LITE_EVENT   5d41402a ["cursors", [["chats", "chat-17", "bots", 42, {}], …]]
+
+The system topic is `rmq_sys_lite_events`, the checksum is a CRC-32, and these are its events:
+
+    ["cursors", [[parent, name, group, cursor, skipped], …]]   the groups have consumed so far
+    ["forget", group, parent]                                  the group's cursors are deleted
+    ["expire", parent, [name, …]]                              the names go, with their cursors
+    ["delete", parent]                                         all names of the parent are deleted
+
+The inner properties are Apache's INNER_MULTI_DISPATCH ("%LMQ%$chats$chat-17") and
+INNER_MULTI_QUEUE_OFFSET. They are removed from incoming sends, so that they cannot put a re-sent
+message into a lite topic. Apache's broker logs no expiry, so a name also begins again at a message
+at or below its starting offset, such as a second offset 0.
 """
 
 from collections.abc import Iterable, Iterator

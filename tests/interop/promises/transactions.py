@@ -6,7 +6,7 @@ from tests.interop.promises.clients import REFUSALS
 from tests.interop.promises.promise import GRPC, Area, Kind, Unless
 from tests.interop.promises.trial import Trial, list_bodies, until, wait_for_deliveries
 
-AREA: Final = Area("transactions", "operating/transactions.md")
+AREA: Final = Area("transactions", "client/transactions.md")
 
 
 def list_undecided(trial: Trial) -> list[Any]:
