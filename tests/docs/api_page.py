@@ -4,12 +4,12 @@ It reads the source, which has the annotations as they were written, and the att
 """
 
 import ast
-import copy
 import functools
 import inspect
 import re
-from collections.abc import Iterator
-from itertools import zip_longest
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from itertools import chain, zip_longest
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -23,14 +23,20 @@ from broker_trio.client.admin.admin import Admin
 from broker_trio.client.consume.batches import Batch
 from broker_trio.client.consume.options import ConsumerOptions
 from broker_trio.client.consume.pull import Pull, Puller
-from tests.docs.markdown import page_of, paragraphs, prose, table
+from tests.docs.markdown import codes, items, page_of, paragraphs, prose
 
 INTRODUCTION = """\
 The signatures and docstrings of the client and the test fixtures.
-The [client's guide](../client.md) and [Testing](../testing.md) have examples."""
-WIDTH = 88
+The [client's guide](../client.md) and [Testing](../testing.md) have examples.
+A parameter that is shown without a type has that of [Common parameters](#common-parameters).
+A signature without `->` returns None."""
+COMMON_MIN = 3  # the type of a parameter of this many functions is given once
 INTERNAL = {
     "Batch": {"split"},
+    "Brokers": {
+        "absent", "retired", "unchangeable", "expected", "read_each", "readable_queues",
+        "report_absent",
+    },
     "Client": {"session", "subscribe_with"},
     "ConsumerOptions": {
         "filters", "broadcast", "hands_over", "topics", "from_where", "subscriptions", "spent",
@@ -51,7 +57,14 @@ INTERNAL = {
     "Worker": {"report", "groups", "options", "abandoned", "lifespans"},
 }  # fmt: skip
 """Members that have no underscore only because other modules of the package use them."""
+ORIGINALS = {
+    "BlockingClient": "Client",
+    "BlockingLiteSubscription": "LiteSubscription",
+    "ThreadedRocketMQ": "RocketMQ",
+}
+"""Classes that offer the methods of another class as plain calls."""
 Function = ast.FunctionDef | ast.AsyncFunctionDef
+Types = dict[str, str]
 
 
 parsed = functools.cache(ast.parse)
@@ -72,16 +85,36 @@ def source(node: ast.AST) -> str:
     return re.sub(r"(^|: |Unpack\[)'([^']*)'", r"\1\2", ast.unparse(node))
 
 
-def signature(node: Function) -> str:
-    arguments = copy.deepcopy(node.args)
-    arguments.args = [each for each in arguments.args if each.arg not in ("self", "cls")]
-    begin = f"{'async ' * isinstance(node, ast.AsyncFunctionDef)}def {node.name}("
-    end = f") -> {source(node.returns)}"
-    listed = re.sub(r"(: [^=]+?)=", r"\1 = ", source(arguments))
-    if len(begin + listed + end) > WIDTH:
-        parameters = re.split(r", (?=\*|\w+:)", listed)
-        listed = "".join(f"\n    {each}," for each in parameters) + "\n"
-    return f"```python\n{begin}{listed}{end}\n```"
+def parameters(node: Function) -> Iterator[tuple[str, str, str]]:
+    """The name, type and default of each parameter. A bare `/` or `*` has neither."""
+    listed = re.split(r", (?=[*/]|\w+:)", source(node.args))
+    for each in listed:
+        if each not in ("", "self", "cls"):
+            declared, _, default = each.partition("=")
+            name, _, kind = declared.partition(": ")
+            yield name, kind, default
+
+
+def common_types(functions: Iterable[Function]) -> Types:
+    """The types of frequent parameters, by name. Of two with one name, the more frequent."""
+    uses = Counter((name, kind) for node in functions for name, kind, _ in parameters(node))
+    common: Types = {}
+    for (name, kind), count in uses.most_common():
+        if name.isidentifier() and count >= COMMON_MIN:
+            common.setdefault(name, kind)
+    return dict(sorted(common.items()))
+
+
+def signature(node: Function, common: Types) -> str:
+    listed = []
+    for name, kind, default in parameters(node):
+        if kind in ("", common.get(name)):
+            listed.append(f"{name}={default}" if default else name)
+        else:
+            listed.append(f"{name}: {kind} = {default}" if default else f"{name}: {kind}")
+    prefix = "async " * isinstance(node, ast.AsyncFunctionDef)
+    result = source(node.returns)
+    return f"{prefix}{node.name}({', '.join(listed)})" + f" -> {result}" * (result != "None")
 
 
 def is_property(node: Function) -> bool:
@@ -104,40 +137,99 @@ def attribute_rows(node: ast.ClassDef, lines: list[str]) -> Iterator[tuple[str, 
                 yield name, source(each.returns), ast.get_docstring(each) or ""
 
 
-def attribute_block(attributes: list[tuple[str, str, str]]) -> str:
-    """A table of the attributes, or one line if none of them has a description."""
-    if attributes and not any(text for _, _, text in attributes):
-        declared = (f"{name}: {kind}".replace(": =", " =") for name, kind, _ in attributes)
-        return f"Attributes: `{'`, `'.join(declared)}`."
-    rows = [
-        (f"`{name}`", f"`{kind}`".replace(" | ", "` or `"), prose(text))
-        for name, kind, text in attributes
+def is_public(owner: ast.ClassDef, name: str) -> bool:
+    return not name.startswith("_") and name not in INTERNAL.get(owner.name, ())
+
+
+def attributes(thing: type) -> list[tuple[str, str]]:
+    """The declaration and the description of each public attribute."""
+    node = definition(thing)
+    return [
+        (f"{name}: {kind}".replace(": =", " ="), prose(text))
+        for name, kind, text in attribute_rows(node, source_of(thing).splitlines())
+        if is_public(node, name)
     ]
-    return table(["attribute", "type and default", "meaning"], rows)
 
 
-def described(thing: Any, title: str = "") -> Iterator[str]:
+def attribute_blocks(thing: type) -> Iterator[str]:
+    """One line for the attributes without a description, and a list of the others."""
+    found = attributes(thing)
+    if bare := [declared for declared, text in found if not text]:
+        yield f"Attributes: {codes(bare)}."
+    yield items((f"`{declared}`", text) for declared, text in found if text)
+
+
+def methods(node: ast.ClassDef) -> list[Function]:
+    """The public methods, without their overloads."""
+    by_name = {each.name: each for each in node.body if isinstance(each, Function)}
+    return [
+        each for name, each in by_name.items() if is_public(node, name) and not is_property(each)
+    ]
+
+
+def is_copy(owner: ast.ClassDef, method: Function) -> bool:
+    """Whether it has no docstring but for a reference to the method that it stands for."""
+    if owner.name not in ORIGINALS:
+        return False
+    text = ast.get_docstring(method)
+    return not text or text.endswith(f" those of `{ORIGINALS[owner.name]}.{method.name}`.")
+
+
+def functions_of(thing: Any) -> list[Function]:
+    """The function itself, or the methods of a class that get a signature on the page."""
+    node = definition(thing)
+    if not isinstance(node, ast.ClassDef):
+        return [node]
+    return [each for each in methods(node) if not is_copy(node, each)]
+
+
+def docstring(node: ast.ClassDef | Function) -> list[str]:
+    return paragraphs(ast.get_docstring(node) or "")
+
+
+def described(thing: Any, common: Types, title: str = "") -> Iterator[str]:
     """The blocks of a function, or of a class with its attributes and methods."""
     node = definition(thing)
-    yield f"### `{title or node.name}`"
+    title = title or node.name
+    yield f"### `{title}`"
     if not isinstance(node, ast.ClassDef):
-        yield from (signature(node), *paragraphs(ast.get_docstring(node) or ""))
+        yield from (f"`{signature(node, common)}`", *docstring(node))
         return
-    yield from paragraphs(ast.get_docstring(node) or "")
-    bases = [base.__name__ for base in thing.__bases__ if "broker_trio" in base.__module__]
-    if bases and thing.__bases__ != (events.Event,):  # The events' heading says that.
+    yield from docstring(node)
+    if bases := [base.__name__ for base in thing.__bases__ if "broker_trio" in base.__module__]:
         yield f"A subclass of `{'` and `'.join(bases)}`."
+    yield from attribute_blocks(thing)
+    if copies := [each.name for each in methods(node) if is_copy(node, each)]:
+        yield f"With the arguments and errors of `{ORIGINALS[node.name]}`: {codes(copies)}."
+    own = functions_of(thing)
+    if bare := [signature(each, common) for each in own if not docstring(each)]:
+        yield f"Methods: {codes(bare)}."
+    for method in filter(docstring, own):
+        yield from (f"#### `{title}.{method.name}`", f"`{signature(method, common)}`")
+        yield from docstring(method)
 
-    def is_public(name: str) -> bool:
-        return not name.startswith("_") and name not in INTERNAL.get(node.name, ())
 
-    attributes = attribute_rows(node, source_of(thing).splitlines())
-    yield attribute_block([each for each in attributes if is_public(each[0])])
-    methods = {each.name: each for each in node.body if isinstance(each, Function)}  # no overloads
-    for name, method in methods.items():
-        if is_public(name) and not is_property(method):
-            yield from (f"#### `{title or node.name}.{name}`", signature(method))
-            yield from paragraphs(ast.get_docstring(method) or "")
+def summary(thing: type) -> str:
+    """An error or an event as an item of a list: its name, attributes and docstring."""
+    declared = codes(declared for declared, _ in attributes(thing))
+    name = f"**`{thing.__name__}`**" + f" ({declared})" * bool(declared)
+    return items([(name, " ".join(docstring(definition(thing))))])
+
+
+def error_tree(errors: list[type], base: type = Exception, indent: str = "") -> Iterator[str]:
+    """A nested list, with each error below its base class."""
+    for each in errors:
+        if base in each.__bases__:
+            yield indent + summary(each)
+            yield from error_tree(errors, each, indent + "    ")
+
+
+def common_list(common: Types) -> str:
+    """Each type with the parameters that have it."""
+    names = defaultdict(list)
+    for name, kind in common.items():
+        names[kind].append(name)
+    return items((codes(each), f"`{kind}`") for kind, each in names.items())
 
 
 def exported(module: ModuleType) -> list[Any]:
@@ -153,10 +245,6 @@ def page() -> str:
     subjects = {
         "Client: `broker_trio`": [each for each in public if each not in errors],
         "Subscriptions and the pull API": [ConsumerOptions, Batch, Puller, Pull],
-        "Errors: `broker_trio`": errors,
-        "Events: `broker_trio.client.events` and `consumer_events`": [
-            each for each in kinds if events.Event in getattr(each, "__bases__", ())
-        ],
         "Blocking client: `broker_trio.client.blocking`": [
             blocking.connect, blocking.BlockingClient, blocking.BlockingSubscription,
             blocking.BlockingLiteSubscription,
@@ -164,11 +252,30 @@ def page() -> str:
         "Workers: `broker_trio.worker`": exported(broker_trio.worker),
         "Test fixtures: `broker_trio.testing`": exported(broker_trio.testing),
     }  # fmt: skip
+    admin = {
+        f"admin.{name}": type(part)
+        for name, part in vars(Admin(Mock(), Mock())).items()
+        if not name.startswith("_")
+    }
+    everything = chain(*subjects.values(), admin.values())
+    common = common_types(node for each in everything for node in functions_of(each))
+
     blocks = [INTRODUCTION]
     for heading, things in subjects.items():
-        blocks += [f"## {heading}", *(block for each in things for block in described(each))]
+        blocks.append(f"## {heading}")
+        blocks += (block for each in things for block in described(each, common))
     blocks.append("## Administration: `Client.admin`")
-    for name, part in vars(Admin(Mock(), Mock())).items():
-        if not name.startswith("_"):
-            blocks += described(type(part), f"admin.{name}")
+    for title, part in admin.items():
+        blocks += described(part, common, title)
+    blocks += [
+        "## Errors: `broker_trio`",
+        "Each error stands below its base class.",
+        "\n".join(error_tree(errors)),
+        "## Events: `broker_trio.client.events` and `consumer_events`",
+        "\n".join(
+            summary(each) for each in kinds if events.Event in getattr(each, "__bases__", ())
+        ),
+        "## Common parameters",
+        common_list(common),
+    ]
     return page_of("Python API", blocks)

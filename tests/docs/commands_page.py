@@ -5,20 +5,24 @@ It reads the parameters themselves, because the layout of `--help` changes with 
 
 import inspect
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
 import click
 
 from broker_trio.cli.main import cli
-from tests.docs.markdown import page_of, paragraphs, prose, table
+from tests.docs.markdown import codes, items, page_of, paragraphs, prose
 
 INTRODUCTION = """\
 Every command of `broker-trio` with the text of its `--help`,
 including the commands that only units and playbooks call.
-[Commands](../commands.md) shows them by task, and has the exit codes."""
-HEAD = ("option", "meaning")
-COMMON_MIN = 6  # an option of this many commands is described once
+[Commands](../commands.md) shows them by task, and has the exit codes.
+
+A command's first line has its arguments and the [common options](#common-options) that it takes.
+`[CONNECTION]` stands for all [connection options](#connection-options). Its other options follow \
+its description."""
+COMMON_MIN = 6  # an option of this many commands is described at the top
+SHORT_WORDS = 6  # a description of this length is repeated, since a link would be no shorter
 CONNECTION = (
     "--nameserver", "--timeout", "--profile", "--user", "--secret-file", "--tls", "--ca-file",
 )  # fmt: skip
@@ -42,22 +46,25 @@ def placeholder(parameter: click.Parameter) -> str:
     return (parameter.type.name if is_option else parameter.name).upper().split()[0]
 
 
-def usage(path: str, command: click.Command) -> str:
-    words = [f"broker-trio {path} [OPTIONS]"]
+def usage(path: str, command: click.Command, common: list[str]) -> str:
+    """The command with its arguments and the names of its common options."""
+    words = [path]
     for argument in command.params:
         if isinstance(argument, click.Argument) and argument.expose_value:
-            word = placeholder(argument).strip("[].")
-            words.append(
-                (word if argument.required else f"[{word}]") + "..." * (argument.nargs < 0)
-            )
-    return f"```text\n{' '.join(words)}\n```"
+            word = placeholder(argument).removesuffix("...")
+            if not argument.required and not word.startswith("["):
+                word = f"[{word}]"
+            words.append(word + "..." * (argument.nargs < 0))
+    if set(CONNECTION) <= set(common):
+        common = [*(name for name in common if name not in CONNECTION), "CONNECTION"]
+    return f"`{' '.join([*words, *(f'[{name}]' for name in common)])}`"
 
 
 def option_row(option: click.Option) -> Row:
-    names = ", ".join(f"`{name}`" for name in (*option.opts, *option.secondary_opts))
+    names = codes([*option.opts, *option.secondary_opts])
     notes = [prose(option.help or "")]
     if isinstance(option.type, click.Choice):
-        notes.append(f"One of {', '.join(f'`{choice}`' for choice in option.type.choices)}.")
+        notes.append(f"One of {codes(option.type.choices)}.")
     elif not (option.is_flag or option.count):
         names += f" {prose(placeholder(option))}"
     if isinstance(option.show_default, str):
@@ -90,13 +97,18 @@ def common_rows(found: Iterable[click.Command]) -> dict[str, Row]:
     return dict(sorted(common.items()))
 
 
-def shared_line(names: list[str]) -> str:
-    """The line that names the common options of one command, or nothing if it has none."""
-    words = [f"`{name}`" for name in names]
-    if set(CONNECTION) <= set(names):
-        words = [f"`{name}`" for name in names if name not in CONNECTION]
-        words.append("[connection](#connection-options)")
-    return f"[Common options](#common-options): {', '.join(words)}." if words else ""
+def option_blocks(path: str, rows: list[Row], homes: dict[Row, str]) -> Iterator[str]:
+    """The list of these options. One that an earlier command has described gets a link to it.
+
+    `homes` has the first command of each option, and gains those that are new.
+    """
+    by_home = defaultdict(list)
+    for row in rows:
+        is_short = len(row[1].split()) <= SHORT_WORDS
+        by_home[path if is_short else homes.setdefault(row, path)].append(row)
+    yield items(by_home.pop(path, []))
+    for home, shared in by_home.items():
+        yield f"As for [`{home}`](#{home.replace(' ', '-')}): {codes(map(long_name, shared))}."
 
 
 def page() -> str:
@@ -105,18 +117,18 @@ def page() -> str:
     blocks = [
         INTRODUCTION,
         "## Common options",
-        table(HEAD, (row for name, row in common.items() if name not in CONNECTION)),
+        items(row for name, row in common.items() if name not in CONNECTION),
         "### Connection options",
-        table(HEAD, (common[name] for name in CONNECTION)),
+        items(common[name] for name in CONNECTION),
     ]
+    homes: dict[Row, str] = {}
     for path, command in found.items():
-        blocks.append(f"{'###' if ' ' in path else '##'} `{path}`")
-        if not isinstance(command, click.Group):
-            blocks.append(usage(path, command))
-        for text in (command.help, command.epilog):
-            blocks += paragraphs(inspect.cleandoc(text or "").partition("\f")[0])
         rows = option_rows(command)
         shared = [row for row in rows if row in common.values()]
-        blocks.append(table(HEAD, (row for row in rows if row not in shared)))
-        blocks.append(shared_line([long_name(row) for row in shared]))
+        blocks.append(f"{'###' if ' ' in path else '##'} `{path}`")
+        if not isinstance(command, click.Group):
+            blocks.append(usage(path, command, [long_name(row) for row in shared]))
+        for text in (command.help, command.epilog):
+            blocks += paragraphs(inspect.cleandoc(text or "").partition("\f")[0])
+        blocks += option_blocks(path, [row for row in rows if row not in shared], homes)
     return page_of("Command-line reference", blocks)

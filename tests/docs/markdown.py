@@ -34,6 +34,15 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "\n".join([f"| {' | '.join(head)} |", "|" + "---|" * len(head), *lines]) if lines else ""
 
 
+def items(entries: Iterable[tuple[str, str]]) -> str:
+    """A list of terms, each with its description if it has one."""
+    return "\n".join(f"- {term}: {text}" if text else f"- {term}" for term, text in entries)
+
+
+def codes(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
 def page_of(title: str, blocks: Iterable[str]) -> str:
     """A page of the blocks that are not empty."""
     return "\n\n".join([f"# {title}", GENERATED, *filter(None, blocks)]) + "\n"
