@@ -57,8 +57,7 @@ def texts() -> Iterator[tuple[str, str]]:
     )
 
     docs = "docs/operating"
-    yield f"{docs}/metrics.md", catalogue_page.page()
-    yield f"{docs}/rocketmq-exporter.md", exporter_cases.page()
+    yield f"{docs}/metrics.md", f"{catalogue_page.page()}\n{exporter_cases.section()}"
     yield f"{docs}/alerts.md", runbooks.alerts_page()
     yield "broker_trio/ops/runbooks.json", runbooks.packaged_runbooks()
     yield f"{docs}/runbooks/{SYMPTOMS}.md", load_symptoms().text

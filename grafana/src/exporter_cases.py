@@ -1,4 +1,4 @@
-"""Writes the promtool case of rocketmq-exporter's names, and the page that lists them.
+"""Writes the promtool case of rocketmq-exporter's names, and the section that lists them.
 
 exporter.py defines recording rules that provide the metric names of Apache's rocketmq-exporter. The
 case feeds them `SERIES` and expects the values in `EXPECTED`. The names there are copied from Apache's
@@ -104,13 +104,13 @@ def cases() -> list[str]:
     return [case("each name has its value", (*SERIES, *puts()), responses)]
 
 
-PAGE: Final = """# Dashboards made for rocketmq-exporter
+SECTION: Final = """## Metrics of rocketmq-exporter
 
-With `prometheus_compat_rocketmq_exporter: true` in the inventory, the recording rules in `grafana/rules/compat_exporter.yml` provide rocketmq-exporter's metric names, updated every 15 s. `python -m grafana.src` generates this page.
+With `prometheus_compat_rocketmq_exporter: true` in the inventory, the recording rules in `grafana/rules/compat_exporter.yml` provide rocketmq-exporter's metric names, updated every 15 s.
 They have the exporter's labels `cluster`, `broker`, `topic` and `group`. The `brokeruntime` metrics have `broker` and `brokerIP`, which is the address that Prometheus scrapes. There are no labels for client addresses, versions or boot times.
 The exporter itself also works with these brokers, unchanged.
 
-## Available metrics
+### Available metrics
 
 `rocketmq_brokeruntime_pmdt_*` and `put_latency_*` cover the last minute, and include the time for the flush and for replication.
 
@@ -126,8 +126,8 @@ def source(expr: str) -> str:
     return found[0]
 
 
-def page() -> str:
-    """docs/operating/rocketmq-exporter.md"""
+def section() -> str:
+    """The last section of docs/operating/metrics.md."""
     classes = {f"rocketmq_brokeruntime_pmdt_{name}" for name, *_ in PMDT}
     rows = [
         f"| `{one.name}` | `{source(one.expr)}` |\n" for one in EXPORTED if one.name not in classes
@@ -141,6 +141,6 @@ def page() -> str:
         for why, names in OMITTED.items()
     ]
     return (
-        PAGE + "".join(rows) + "\n## Unavailable metrics\n\nThe prefix `rocketmq_` is omitted.\n\n| names | why |\n|---|---|\n"
+        SECTION + "".join(rows) + "\n### Unavailable metrics\n\nThe prefix `rocketmq_` is omitted.\n\n| names | why |\n|---|---|\n"
         + "".join(missing)
     )  # fmt: skip

@@ -1,4 +1,4 @@
-"""Runs nginx and HAProxy with the files of docs/operating/balancers.md, moved to loopback."""
+"""Runs nginx and HAProxy with the files of docs/operating/proxies.md, moved to loopback."""
 
 import re
 import shutil
@@ -13,7 +13,7 @@ from tests.interop import cache
 from tests.interop.clusters import ServerProcess, listens
 from tests.ports import take_port
 
-PAGE: Final = (Path(__file__).parents[2] / "docs" / "operating" / "balancers.md").read_text()
+PAGE: Final = (Path(__file__).parents[2] / "docs" / "operating" / "proxies.md").read_text()
 CONFIGS: Final[dict[str, str]] = dict(
     re.findall(r"(?s)\n## (\w+ for \S+)\n.*?```(?:nginx|haproxy)\n(.*?)```", PAGE)
 )

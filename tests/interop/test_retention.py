@@ -1,4 +1,4 @@
-"""The commands of docs/operating/retention.md and quotas.md, typed at a pair of real processes."""
+"""The commands of docs/operating/retention.md and overload.md, typed at a real pair."""
 
 import json
 import os
@@ -27,7 +27,7 @@ from tests.interop.pairs import Pair
 from tests.waiting import wait_for
 
 OPERATING = Path(__file__).parents[2] / "docs/operating"
-PAGES = (OPERATING / "retention.md").read_text() + (OPERATING / "quotas.md").read_text()
+PAGES = (OPERATING / "retention.md").read_text() + (OPERATING / "overload.md").read_text()
 STORE = """
 [store]
 commit_log_segment_bytes = "256 KiB"

@@ -1,4 +1,4 @@
-"""The page on dynamic inventories, up to where preflight finds that it has no hosts."""
+"""The section on dynamic inventories, up to where preflight finds that it has no hosts."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from broker_trio.ops.security.inventory import secure_inventory
 from tests.unit.playbooks.playbooks import ROOT
 
 pytestmark = pytest.mark.slow
-PAGE = (ROOT / "docs/operating/dynamic-inventories.md").read_text()
+PAGE = (ROOT / "docs/operating/team.md").read_text().partition("\n## Dynamic inventories")[2]
 PLAYBOOK, EXTRA_VARIABLES = re.findall(r"(?s)```yaml\n(.*?)```", PAGE)
 ANSIBLE_COMMAND, RUNNER_COMMAND = re.findall(r"(?s)```sh\n(.*?)```", PAGE)
 WITH_RUNNER = "uv tool run --quiet --from ansible-runner==2.4.3 "
