@@ -29,6 +29,8 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.store.store import Store
 from tests.docs.markdown import GENERATED, table
 
+OUR_CODES: Final = range(26_000, 27_000)
+
 TO_CLIENTS: Final = {
     RequestCode.CHECK_TRANSACTION_STATE: "checks with a producer about an undecided transaction",
     RequestCode.NOTIFY_CONSUMER_IDS_CHANGED: "sent to the members of a group that changed",
@@ -142,7 +144,8 @@ Clients export no metrics to the proxy, and it ignores their namespaces, as Apac
 ## Request codes
 
 A request works as in Apache RocketMQ 5.5.1, except for its note. A **partial** one names what is
-refused, and with which code.
+refused, and with which code. The codes from 26000 to 26999 are ours, and no Apache client sends
+them; [Permissions](reference/permissions.md) lists them.
 """
 
 CHOICES_HEAD: Final = """
@@ -389,7 +392,7 @@ def all_routes() -> tuple[Route[Any], ...]:
 
 
 def find_servers_and_notes(
-    code: RequestCode, tables: dict[str, Dispatcher], in_pairs: set[RequestCode]
+    code: RequestCode, tables: dict[str, Dispatcher]
 ) -> tuple[list[str], list[str]]:
     """Return who handles a request, which is nobody if it is refused, and the notes on it."""
     who, notes = [], []
@@ -399,13 +402,17 @@ def find_servers_and_notes(
             who.append(name)
             note = f"**partial**: {route.note}" if route.support == "partial" else route.note
             notes += [note] if note and note not in notes else []
-    if code in in_pairs:
-        who.insert(0, "broker")
-        notes = [FORWARDED.get(code, "ours: failover")]
     if code in TO_CLIENTS:
         who.append("client")
         notes.append(TO_CLIENTS[code])
     return who, notes
+
+
+def describe_requests(rows: list[list[str]]) -> str:
+    """A table of the requests that have a note, and a list of the others."""
+    noted = table(["request", "note"], [row for row in rows if row[1]])
+    others = ", ".join(name for name, note in rows if not note)
+    return f"{noted}\n\nThese have no note: {others}." if others else noted
 
 
 def describe_refusal(code: RequestCode) -> str:
@@ -414,21 +421,21 @@ def describe_refusal(code: RequestCode) -> str:
 
 
 async def page() -> str:
-    """The whole page, with a table of request codes for each kind of receiver."""
+    """The whole page, with Apache's request codes for each kind of receiver."""
     tables = await dispatchers()
-    in_pairs = {route.code for route in pair_routes()}
     rows: dict[str, list[list[str]]] = {}
     refused = []
     for code in sorted(RequestCode):
-        who, notes = find_servers_and_notes(code, tables, in_pairs)
+        if code.value in OUR_CODES:
+            continue
+        who, notes = find_servers_and_notes(code, tables)
         if who:
             receivers = " and ".join(f"{name}s" for name in who)
             rows.setdefault(receivers, []).append([f"{code.value} {code.name}", "; ".join(notes)])
         else:
             refused.append(describe_refusal(code))
     sections = [
-        f"### To {receivers}\n\n{table(['request', 'note'], own)}\n"
-        for receivers, own in rows.items()
+        f"### To {receivers}\n\n{describe_requests(own)}\n" for receivers, own in rows.items()
     ]
     sections.append(
         "### Refused\n\nThese get code 3, `request type … not supported`, and have no effect:\n\n"
