@@ -37,7 +37,6 @@ SECTIONS = {
 }
 EXAMPLES = {name: blocks for name, blocks in SECTIONS.items() if blocks}
 ON_TRIO = re.findall(r"(?m)^\| `(.*asyncio.*)` \| `(.*)` \|$", PAGES["client"])
-WAITS = ("consuming: In order", "consuming: Retry or reject a message")  # a second, for a retry
 LITE_SET_UP = "lite-topics: Set up"  # the other sections of its page build on it
 
 
@@ -60,10 +59,7 @@ async def fragments(blocks: list[str], url: str) -> None:
 
 @pytest.mark.medium
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-@pytest.mark.parametrize(
-    "section",
-    [pytest.param(name, marks=pytest.mark.slow if name in WAITS else ()) for name in EXAMPLES],
-)
+@pytest.mark.parametrize("section", EXAMPLES)
 def test_the_blocks_of_a_section_run(
     rocketmq_threaded: ThreadedRocketMQ, section: str, backend: str
 ) -> None:
@@ -97,4 +93,3 @@ def test_every_block_is_an_example() -> None:
     """No code stands on a page that no test runs."""
     assert len(PAGES) >= 5
     assert sum(map(len, EXAMPLES.values())) == "".join(PAGES.values()).count("```") / 2
-    assert set(WAITS) <= set(EXAMPLES)

@@ -108,7 +108,7 @@ def by_customer(lines: list[str]) -> dict[str, list[str]]:
 
 @pytest.mark.slow
 def test_the_tutorial_works_as_written(tmp_path: Path) -> None:
-    """Ordered, retried, dead-lettered, sent back, delayed."""
+    """Ordered, retried, dead-lettered and sent back."""
     with cluster() as nameserver:
         reader = Reader(tmp_path, nameserver)
         for at, (kind, text) in enumerate(BLOCKS):
