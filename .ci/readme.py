@@ -25,7 +25,7 @@ SENT: Final = {"one", "two", "three"}
 
 
 class ReadmeCommands(NamedTuple):
-    """The first three blocks of the README."""
+    """The first three blocks of the README that name no language."""
 
     start: str
     test: str
@@ -33,8 +33,9 @@ class ReadmeCommands(NamedTuple):
 
 
 def read_commands(clone: Path) -> ReadmeCommands:
-    blocks = re.findall(r"(?ms)^```\w*\n(.*?)\n```", (clone / "README.md").read_text())
-    return ReadmeCommands(*blocks[:3])
+    blocks = re.findall(r"(?ms)^```(\w*)\n(.*?)\n```", (clone / "README.md").read_text())
+    commands = [text for language, text in blocks if not language]
+    return ReadmeCommands(*commands[:3])
 
 
 def type_command(command: str, clone: Path, **variables: str) -> subprocess.Popen[str]:
