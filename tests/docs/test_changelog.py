@@ -12,7 +12,7 @@ LINE_MAX = 120
 def test_each_version_begins_with_its_upgrade():
     """An operator reads first what to do, and whether a rollback is possible."""
     versions = re.findall(r"^## (\S+)\n\n\*\*(\w+)\*\*\n\n- (.*)", PAGE, re.MULTILINE)
-    assert len(versions) == PAGE.count("\n## ") - 1, "the first release has no upgrade"
+    assert len(versions) == PAGE.count("\n## ") - 1, "only the last section has no upgrade"
     assert versions[0][0] == __version__
     assert [each for each in versions if each[1] != "Upgrade" or "store" not in each[2]] == []
 
