@@ -6,4 +6,9 @@ pair.py       the scenario in which a good copy remains; single.py: the one in w
 
 The *rig* is the running brokers, one client, and a record (`written`) of every message as it was
 first stored.
+
+`damage_pair` never damages both copies of one record or table, so it may lose nothing.
+`damage_single` may lose the records that overlap the damage. Both use synchronous flush and
+replication, and damage comes at least 2 s after the last send. The tables of a single broker are
+never damaged.
 """

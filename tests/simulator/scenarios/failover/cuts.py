@@ -11,6 +11,13 @@ With three replicas, the members must then also be two that can serve, wherever 
 
 The command `cuts` runs all cases of a pair, and as many of three replicas. Meanwhile
 `FailoverWatch` objects to any automatic action of a replica that cannot serve against one that can.
+
+A cut has 28 variations: no outage, or a kill, clean stop or freeze of either replica; an idle pair
+or sends; drops or resets. Each cut runs with one that its seed draws, and the 24 cuts of one host
+or one link run with all. The seed also draws when the outage begins and how long it lasts. A run
+goes on for 17 s after the last fault, and one in a hundred for two minutes more. Clients and the
+operator are never cut off. Nobody consumes: each acknowledged message is looked up in the last
+master's log.
 """
 
 from itertools import cycle

@@ -18,4 +18,9 @@ may come again.
 
 broker/lite/ defines shared, exclusive and wildcard lite groups, and broker/balance/ a dead letter
 that is returned or dismissed.
+
+The scenario has one topic and no Java client, worker, SQL filter or message above 8 KiB. It checks
+the order of messages only in lite topics, and not the verdict of `group why`. It promotes no slave
+of a pair without automatic failover while the master is down. Retention is brought about by old
+file times, and a restore by copying files, without the playbook.
 """

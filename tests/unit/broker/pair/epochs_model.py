@@ -19,6 +19,15 @@ state.
 Time is left out: leases never expire here, which allows more than the product does. So the check
 covers synchronous replication. world.py covers leases, unsaved states, and nameservers that forget.
 lists_model.py covers changes of the list of nameservers.
+
+The search checks three promises:
+
+- A master in force holds every message acknowledged in an earlier epoch, since the last accepted
+  loss.
+- No message is acknowledged with one copy unless the master degraded.
+- Without a lost disk or an accepted loss, some replica can always become the master.
+
+The gate searches three epochs and the slow tests six, or four and five with an accepted loss.
 """
 
 from collections.abc import Iterator

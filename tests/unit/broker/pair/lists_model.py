@@ -6,6 +6,9 @@ replica's file at any time. What decides is the product: list_rules.py and `Mach
 Lists change at the end of an epoch. Its master may then step on the word of the nameservers that
 accepted it, and the others may take any list that a master has had. Every nameserver runs from the
 beginning and has the first record, which is the least that a new one learns.
+
+The model has no restarts with another list, no changes of peers and no nameservers that forget. The
+simulations `three_lists` and `three_list_cuts` have the real servers.
 """
 
 from collections.abc import Iterator
