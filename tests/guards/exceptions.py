@@ -1,12 +1,9 @@
 """The commands, playbooks and console routes that table.py does not run, with the reasons."""
 
-
-def _each(reason: str, subjects: str) -> dict[str, str]:
-    return dict.fromkeys((" ".join(one.split()) for one in subjects.split(",")), reason)
-
+from tests.reasons import give_reason
 
 LOSES_NOTHING = {
-    **_each(
+    **give_reason(
         "it only reads",
         """status, doctor, events, runbook, whoami, completion, message get, message peek,
         message query,
@@ -19,56 +16,56 @@ LOSES_NOTHING = {
         migrate config, ledger check, ledger read, drill list, drill observe, drill plan,
         drill report, lab list, lab needs, preflight.yml, status.yml, support_bundle.yml""",
     ),
-    **_each(
+    **give_reason(
         "it only adds messages, or lets them be delivered",
         """produce, message send, message resend, topic replay, group create, group allow,
         group resume, transaction commit, transaction resume, dlq send-back, ledger write,
         console send, console resend, console send-back, console create-lite-group,
         console resume-group, console commit-transaction""",
     ),
-    **_each(
+    **give_reason(
         "it holds messages back or lets them flow, and all stay stored and wanted",
         "group pause, console pause-group",
     ),
-    **_each(
+    **give_reason(
         "it is a server, or runs some",
         "up, nameserver, broker, proxy, console, canary, address, hook",
     ),
-    **_each("it is a consumer, and commits what its user has asked for", "consume, worker"),
-    **_each(
+    **give_reason("it is a consumer, and commits what its user has asked for", "consume, worker"),
+    **give_reason(
         "it changes who may sign in, and no message",
         """account allow, account apply, account create, account delete, account deny,
         account import, account revoke, account secret, backup restore-settings, secure,
         console POST /sign-in, console POST /sign-out, rotate.yml, recover_secrets.yml""",
     ),
-    **_each(
+    **give_reason(
         "it changes roles or copies, and the replicas refuse what would lose a message",
         """switchover, degrade, undegrade, fence, pair pause, pair resume, pair rejoin,
         switchover.yml, failback.yml, rejoin.yml""",
     ),
-    **_each(
+    **give_reason(
         "it deletes only topics, groups or files that it has made itself",
         """bench capacity, bench consume, bench e2e, bench produce, backup check, backup drill,
         backup step, backup.yml, capacity.yml, restore_drill.yml""",
     ),
     "cluster forget-proxy": "it changes a list on which no route or message depends",
-    **_each("it touches no cluster", "init, bundle, record-run"),
-    **_each(
+    **give_reason("it touches no cluster", "init, bundle, record-run"),
+    **give_reason(
         "it installs or restarts programs, and leaves stores and their settings alone",
         """hosts.yml, nameservers.yml, proxies.yml, consoles.yml, canaries.yml, monitoring.yml,
         monitoring_export.yml, restart.yml, patch.yml""",
     ),
-    **_each(
+    **give_reason(
         "it works on the throwaway hosts of a lab",
         """lab add, lab base, lab clock, lab cut, lab down, lab fill, lab heal, lab kill, lab limit,
         lab lose, lab poweroff, lab poweron, lab reinstall, lab resume, lab run, lab ssh,
         lab stall, lab up""",
     ),
-    **_each(
+    **give_reason(
         "it injects a fault that must lose nothing, and its ledger checks that",
         "drill run, drills/",
     ),
-    **_each(
+    **give_reason(
         "it serves the actions, which are subjects of their own",
         "console POST /actions/{name}, console POST /changes/{name}",
     ),

@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from tests.partial.two_brokers import MESSAGES, OTHERS, build_id
+from tests.reasons import give_reason
 
 
 class Reading(NamedTuple):
@@ -101,30 +102,25 @@ READINGS = [
 # Only the nameserver answers these, and it lists a frozen pair like any other.
 FROM_ROUTES = {"topic list", "topic route orders"}
 
-
-def _each(reason: str, subjects: str) -> dict[str, str]:
-    return dict.fromkeys((" ".join(one.split()) for one in subjects.split(",")), reason)
-
-
 NOT_RUN = {
-    **_each(
+    **give_reason(
         "it asks one server or one pair by name, and fails without it",
         "cluster info, pair status, migrate check, GET /message/body",
     ),
-    **_each(
+    **give_reason(
         "it asks only nameservers",
         "cluster nameservers, whoami, account list, account show, account test",
     ),
-    **_each(
+    **give_reason(
         "it reads files, a bucket or a lab, and no broker",
         """runbook, completion, backup list, backup plan, migrate config, drill list, drill report,
         lab list, lab needs, GET /drills, GET /drills/{name}""",
     ),
-    **_each(
+    **give_reason(
         "it is an instrument of drills, which expects faults and has its own verdict on them",
         "ledger check, ledger read, drill observe, drill plan",
     ),
-    **_each(
+    **give_reason(
         "it is the form or the result of an action, which tests/guards runs",
         "GET /actions/{name}, GET /changes/{name}",
     ),
