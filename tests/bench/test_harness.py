@@ -83,6 +83,12 @@ def broken(run):
     raise LoadError("a message is missing")
 
 
+def partly_broken(run):
+    with run.noting_failure("the second case"):
+        broken(run)
+    return good(run)
+
+
 FAKES = {
     "broken": broken,
     "empty": lambda _: pages.Table(["rate"], []),
@@ -128,6 +134,23 @@ def test_turns_before_a_failure_are_saved(page):
     command.main(["broken", "--json", str(file)])
     saved = [json.loads(line)["figures"] for line in file.read_text().splitlines()]
     assert saved == [{"rate": 1_234.5}] * 7
+
+
+def test_failed_case_keeps_the_page_and_loses_no_other_result(page, monkeypatch, capsys):
+    monkeypatch.setattr(command, "BENCHMARKS", {"good": partly_broken})
+    before = page.read_text()
+    assert command.main(["good"]) == 1
+    block, progress = capsys.readouterr()
+    assert "| 7 | 1,234 |" in block
+    assert "a message is missing" in progress
+    assert "has failed: the second case" in progress
+    assert page.read_text() == before
+
+
+def test_run_of_only_some_cases_writes_no_page(page):
+    before = page.read_text()
+    command.measure("good", is_quick=False, only=["dlq"])
+    assert page.read_text() == before
 
 
 def test_page_without_the_end_marker_is_not_cut_off(page):

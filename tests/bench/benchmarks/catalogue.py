@@ -17,6 +17,7 @@ from tests.bench.benchmarks import (
     store,
     three,
 )
+from tests.bench.benchmarks.commands import release, sizes
 
 BENCHMARKS = {
     "rate": partial(rate.measure_beside_apache, is_secured=False),
@@ -28,6 +29,8 @@ BENCHMARKS = {
     "grpc": partial(grpc.measure, is_secured=False),
     "grpc-secured": partial(grpc.measure, is_secured=True),
     "client": client.measure,
+    "commands": sizes.measure,
+    "commands-release": release.measure,
     "route": route.measure,
     "growth": growth.measure,
     "lite": lite.measure,

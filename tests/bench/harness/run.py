@@ -4,8 +4,9 @@ import os
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+import traceback
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TypeVar
 
@@ -30,10 +31,14 @@ def say(text: str) -> None:
 class Run(ExitStack):
     """One run of one benchmark. The end of its block kills the servers and deletes their data."""
 
-    def __init__(self, name: str, *, is_quick: bool, json_file: Path | None = None) -> None:
+    def __init__(
+        self, name: str, *, is_quick: bool, json_file: Path | None = None, only: Sequence[str] = ()
+    ) -> None:
         super().__init__()
         self.name = name
         self.is_quick = is_quick
+        self.only = only  # how the titles of the wanted cases begin; empty for all
+        self.failures: list[str] = []
         self.notes = [machine.describe()]  # sentences that stand below the table
         self._json_file = json_file
         self._cores = sorted(os.sched_getaffinity(0))
@@ -96,6 +101,15 @@ class Run(ExitStack):
             return figures
 
         return take_turns(list(sides), take_turn, self.choose(rounds, quick=1))
+
+    @contextmanager
+    def noting_failure(self, part: str) -> Iterator[None]:
+        """Go on if this part fails. The benchmark then prints its other results, and fails."""
+        try:
+            yield
+        except Exception:  # noqa: BLE001 -- it is printed, and decides the exit code
+            traceback.print_exc()
+            self.failures.append(part)
 
     def report(self, load: str, side: str, figures: Mapping[str, object]) -> None:
         shown = "; ".join(f"{name}={format_cell(value)}" for name, value in figures.items())

@@ -62,7 +62,7 @@ class QuietService:
 
 @contextmanager
 def quiet_service(cluster: Cluster, **flags: object) -> Iterator[QuietService]:
-    command = go_load.make_command(cluster, **QUIET, **flags)
+    command = go_load.make_command(cluster, **QUIET | flags)
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         try:
             yield QuietService(process)
