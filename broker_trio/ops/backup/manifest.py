@@ -111,7 +111,7 @@ class BackupManifest(msgspec.Struct, frozen=True):
     bucket/layout.py opens such a backup, it adds those pieces to `files`.
 
     `source_repairs` is the number of repairs that the replica had made to its store by the time of
-    the copy. It is None unless the replica verified its log before the copy.
+    the copy. It is None if the log was copied unverified, as from Apache's broker.
 
     `replica` and `store_id` name the replica that was backed up. `epoch` is its pair's epoch at
     that time: a counter and the master's store id. A single broker has no store id and no epoch.

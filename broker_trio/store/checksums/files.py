@@ -87,7 +87,7 @@ class LogChecksums:
         self.recent = bytearray()
         self.recent_begin = physical_end
         self.summed_end = physical_end
-        self._last = self._load_blocking(self.page_of(physical_end))
+        (self._last,) = self.load_blocking(physical_end, physical_end + 1)
 
     def append(self, parts: Sequence[Buffer]) -> None:
         """Note the next bytes of the log."""
@@ -209,13 +209,15 @@ class LogChecksums:
             if changes == self._changes:
                 return self._decode(begins, data)
 
-    def _load_blocking(self, begin: int) -> ChecksumPage:
+    def load_blocking(self, begin: int, end: int) -> list[ChecksumPage]:
+        """As `load`, but block instead of waiting."""
+        begins = range(self.page_of(begin), end, PAGE_SPAN)
         path, position = self._locate(begin)
         try:
-            data = self._files.open(path).read_at_blocking(position, ENCODED_BYTES)
+            data = self._files.open(path).read_at_blocking(position, len(begins) * ENCODED_BYTES)
         except OSError as error:
             data = _count_as_missing(error)
-        return self._decode(range(begin, begin + 1), data)[0]
+        return self._decode(begins, data)
 
     async def scrub(self, begin: int, end: int) -> bool:
         """Read the pages for these bytes from the device, and return whether any was damaged.
@@ -280,7 +282,7 @@ class LogChecksums:
     def cut(self, physical_end: int) -> None:
         """Remove all checksums that reach beyond this offset. `flush` makes it durable. Blocks."""
         self.catch_up()
-        page = self._load_blocking(self.page_of(physical_end))
+        (page,) = self.load_blocking(physical_end, physical_end + 1)
         self._cache = {}
         self._last = ChecksumPage(0, 0)
         self._changes += 1

@@ -6,7 +6,7 @@
     about/                   the broker's settings and the status of its pair, for people
 
 listing.py    finds and reads backups; origins.py tells those of two clusters apart
-writing.py    takes one backup; source.py queries the replica that is copied
+writing.py    takes one backup; source.py queries the copied replica, and pieces.py reads its log
 schedule.py   adds a backup to a directory, and deletes the oldest
 steps.py      does the playbooks' part of a backup
 

@@ -78,7 +78,7 @@ class BackupSeries:
         began_s = source.wall_ms() // 1000
         base = find_base(self._parent, source.cluster, source.broker, self._warn, CHECKED_PIECES)
         options = CopyOptions(base, is_scheduled=is_scheduled)
-        copy = DirectoryCopy(source, replica.verify, self._unfinished, options, self._warn)
+        copy = DirectoryCopy(source, replica, self._unfinished, options, self._warn)
         manifest = copy.run()
         directory = next(path for path in map(self._name, count(began_s)) if not path.exists())
         self._unfinished.rename(directory)

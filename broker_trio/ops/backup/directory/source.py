@@ -1,7 +1,7 @@
 """Queries the running replica that is being backed up to a directory.
 
 The backup asks it how far its log is confirmed, which is where the copy ends, and has it verify and
-repair the log before the copy.
+repair what the copy cannot prove to be intact.
 """
 
 import shlex
@@ -49,14 +49,22 @@ class CopiedReplica(NamedTuple):
         status = msgspec.to_builtins({"replicas": view.replicas, "witnesses": view.nameservers})
         return ConfirmedEnd(end, kept.store_id, tuple(kept.established.epoch), status)
 
+    def fetch_report(self) -> ReplicaResult:
+        """Return what the replica has found and repaired so far."""
+        return self.ask(self._fetch_report)
+
+    async def _fetch_report(self, cluster: Cluster) -> ReplicaResult:
+        replicas = await fetch_reports(cluster, self.broker, (self.address,))
+        (own,) = (one for one in replicas if one.address == self.address)
+        return own
+
     def verify(self, offset: int) -> ReplicaResult:
         """Have the log verified and repaired from this offset on."""
 
         async def run_pass(cluster: Cluster) -> ReplicaResult:
-            replicas = await fetch_reports(cluster, self.broker, (self.address,))
-            own = [one for one in replicas if one.address == self.address]
+            own = await self._fetch_report(cluster)
             request = VerifyRequest(bytes_per_s=VERIFY_BYTES_PER_S, from_offset=offset)
-            (result,) = await verify_replicas(cluster, own, request)
+            (result,) = await verify_replicas(cluster, [own], request)
             return result
 
         return self.ask(run_pass)

@@ -91,7 +91,7 @@ def _take(request: StepRequest, ask: AskCluster, warn: Warn) -> dict[str, Any]:
             settings=Path(request.settings) if request.settings else None,
             ask_end=replica.ask_end,
         )
-        copy = DirectoryCopy(source, replica.verify, Path(request.folder), options, warn)
+        copy = DirectoryCopy(source, replica, Path(request.folder), options, warn)
         manifest = copy.run()
     return {"manifest": manifest, "reused": copy.reused, "copied_bytes": copy.copied_bytes}
 

@@ -3,9 +3,12 @@
 Each piece is a file. A backup is incremental and still complete: a piece that the base has becomes
 a hard link to that file.
 
-The replica first verifies and repairs what is to be copied, and the manifest records how many
-repairs the replica has made so far. If that count has changed since the base, the base may have a
-piece from before a repair, so each piece's hash is compared before it is reused.
+What is copied is compared with the replica's checksums. From the first piece on that they do not
+prove (pieces.py), the replica verifies and repairs its log before the copy goes on.
+
+The manifest records how many repairs the replica has made so far. If that count has changed since
+the base, the base may have a piece from before a repair, so each piece's hash is compared before it
+is reused.
 """
 
 import hashlib
@@ -13,7 +16,7 @@ import os
 import random
 import shlex
 import shutil
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, BinaryIO, Final, Literal, NamedTuple, final
@@ -35,6 +38,8 @@ from broker_trio.ops.backup.directory.origins import (
     read_origin,
     relate_families,
 )
+from broker_trio.ops.backup.directory.pieces import SegmentPiece, UnprovenPiece
+from broker_trio.ops.backup.directory.source import CopiedReplica
 from broker_trio.ops.backup.manifest import MANIFEST, ManifestFile
 from broker_trio.ops.backup.reading import Warn
 from broker_trio.ops.backup.store_writer import sync
@@ -43,7 +48,6 @@ from broker_trio.ops.integrity.running import ReplicaResult
 from broker_trio.store.log.commit_log import COMMIT_LOG_DIRECTORY
 
 PIECE_BYTES: Final = 32 << 20
-BLOCK_BYTES: Final = 1 << 20
 SPARE_BYTES: Final = 64 << 20
 # Scheduled backups leave this share free on a disk that the broker or the system also uses.
 SHARED_SPARE_RATIO: Final = 0.2
@@ -123,29 +127,6 @@ def link_piece(base: BaseBackup, directory: Path, piece: str) -> None:
         sync(target)
 
 
-class SegmentPiece(NamedTuple):
-    """A piece of the log, and its position in an open segment."""
-
-    offset: int
-    size: int
-    segment: BinaryIO
-    position: int
-
-    @property
-    def path(self) -> str:
-        return f"log/{self.offset:020d}"
-
-    def read_blocks(self) -> Iterator[bytes]:
-        position = self.position
-        end = position + self.size
-        while position < end:
-            block = os.pread(self.segment.fileno(), min(BLOCK_BYTES, end - position), position)
-            if not block:
-                raise Failure(f"{self.segment.name} ends at {position}, earlier than expected")
-            position += len(block)
-            yield block
-
-
 class CopyOptions(NamedTuple):
     """Says how a backup is written to a directory, and which earlier one it builds on.
 
@@ -166,16 +147,20 @@ class DirectoryCopy:
     def __init__(
         self,
         source: BackupSource,
-        verify: Callable[[int], ReplicaResult],
+        replica: CopiedReplica,
         directory: Path,
         options: CopyOptions,
         warn: Warn,
     ) -> None:
         self._source = source
-        self._verify = verify
+        self._replica = replica
         self._directory = directory
         self._options = options
         self._warn = warn
+        self._repairs = options.base.source_repairs  # None if the replica cannot verify its log
+        self._has_lost_messages = False
+        self._checked_to = 0  # The pieces before this offset must be proven.
+        self._written: dict[SegmentPiece, ManifestFile] = {}
         self.reused: list[str] = []
         self.copied_bytes = 0
 
@@ -216,22 +201,19 @@ class DirectoryCopy:
             begin = min(segments, default=confirmed.end)
             log = range(begin, max(begin, confirmed.end))
             pieces = list(self._cut_pieces(segments, log.stop))
-            new, repairs = self._choose_new_pieces(pieces, confirmed)
-            self.reused = sorted(piece.path for piece in set(pieces) - set(new))
-            self.copied_bytes = sum(piece.size for piece in new)
-            self._require_room()
-            files = []
-            if not self._options.dry_run:
+            if self._options.dry_run:
+                self._choose_new_pieces(pieces, confirmed)
+                files = []
+            else:
                 self._require_whole_log(pieces, log)
-                files += [self._reuse(path) for path in self.reused]
-                files += [self._write(piece.path, piece.read_blocks()) for piece in new]
+                files = self._copy_pieces(pieces, confirmed)
             return {
                 "begin": log.start,
                 "end": log.stop,
                 "segment_bytes": os.fstat(segments[begin].fileno()).st_size if segments else 0,
                 "files": msgspec.to_builtins(files),
                 "scheduled": self._options.is_scheduled,
-                "source_repairs": repairs,
+                "source_repairs": self._repairs,
                 "origin": msgspec.to_builtins(read_origin(self._source.disk)),
             }
 
@@ -253,7 +235,37 @@ class DirectoryCopy:
             for offset in range(base, last, step):
                 yield SegmentPiece(offset, min(step, last - offset), segment, offset - base)
 
-    def _is_in_base(self, piece: SegmentPiece, log: ConfirmedEnd, repairs: int | None) -> bool:
+    def _copy_pieces(self, pieces: list[SegmentPiece], log: ConfirmedEnd) -> list[ManifestFile]:
+        """Write the new pieces, and link the others.
+
+        At a piece that is not proven, the replica verifies its log from there to the end. Its
+        repairs may change which pieces are new, so they are chosen again.
+        """
+        self._checked_to = log.end
+        self._note_result(self._replica.fetch_report())
+        while True:
+            try:
+                for piece in self._choose_new_pieces(pieces, log):
+                    self._written[piece] = self._write(piece.path, self._read_checked(piece))
+            except UnprovenPiece as unproven:
+                (self._directory / unproven.piece.path).unlink(missing_ok=True)
+                self._checked_to = unproven.piece.offset
+                self._note_result(self._replica.verify(unproven.piece.offset))
+            else:
+                return [*map(self._reuse, self.reused), *self._written.values()]
+
+    def _choose_new_pieces(
+        self, pieces: list[SegmentPiece], log: ConfirmedEnd
+    ) -> list[SegmentPiece]:
+        """Return the pieces that remain to be written. Raises `Failure` if they have no room."""
+        open_pieces = [piece for piece in pieces if piece not in self._written]
+        new = [piece for piece in open_pieces if not self._is_in_base(piece, log)]
+        self.reused = sorted(piece.path for piece in set(open_pieces) - set(new))
+        self.copied_bytes = sum(piece.size for piece in (*self._written, *new))
+        self._require_room(sum(piece.size for piece in new))
+        return new
+
+    def _is_in_base(self, piece: SegmentPiece, log: ConfirmedEnd) -> bool:
         """Whether the previous backup has exactly this piece.
 
         Within an epoch only a repair changes a confirmed log, so the bytes are not read if store,
@@ -264,51 +276,33 @@ class DirectoryCopy:
         if known is None or known.size != piece.size:
             return False
         then = (base.store_id, base.epoch, base.source_repairs)
-        if log.store_id and (log.store_id, log.epoch, repairs) == then:
+        if log.store_id and (log.store_id, log.epoch, self._repairs) == then:
             return True
+        # A base that was copied unverified may have the same damage as the log.
+        is_base_verified = base.source_repairs is not None
         digest = hashlib.sha256()
-        for block in piece.read_blocks():
+        for block in piece.read_blocks() if is_base_verified else self._read_checked(piece):
             digest.update(block)
         return digest.hexdigest() == known.sha256
 
-    def _choose_new_pieces(
-        self, pieces: list[SegmentPiece], log: ConfirmedEnd
-    ) -> tuple[list[SegmentPiece], int | None]:
-        """Return the pieces to copy, and the replica's count of repairs once it verified them.
+    def _read_checked(self, piece: SegmentPiece) -> Iterator[bytes]:
+        """Yield a piece's bytes. Raises `UnprovenPiece` if the replica must verify them first."""
+        if piece.offset >= self._checked_to:
+            return piece.read_blocks()
+        # A lost message's placeholder has right checksums, but the other replica may still have
+        # the message, which a verification would fetch.
+        if self._has_lost_messages:
+            raise UnprovenPiece(piece)
+        return piece.read_proven_blocks(self._source.disk)
 
-        - Without a verified base, the replica first verifies its whole log.
-        - With one, it verifies from the first new piece on. If no piece is new, it verifies from
-          the last byte, which still returns its count.
-        - If that count has changed, a repair may have changed pieces that the base has. So they are
-          chosen again, by their hashes, and any earlier piece that is now new is verified too.
-        - If the replica cannot verify, the count is None, and the pieces are copied unverified.
-
-        A dry run verifies nothing.
-        """
-        dry_run = self._options.dry_run
-        repairs = self._options.base.source_repairs
-        verified_from = log.end
-        if repairs is None and not dry_run:  # There is no verified base.
-            verified_from = 0
-            repairs = self._verify_source(0)
-        while True:
-            new = [piece for piece in pieces if not self._is_in_base(piece, log, repairs)]
-            first = new[0].offset if new else max(0, log.end - 1)
-            if dry_run or repairs is None or first >= verified_from:
-                return new, repairs
-            verified_from = first
-            repairs_before = repairs
-            repairs = self._verify_source(first)
-            if repairs == repairs_before:
-                return new, repairs
-
-    def _verify_source(self, offset: int) -> int | None:
-        """Return the replica's count of repairs, or None if it cannot verify its log."""
-        result = self._verify(offset)
+    def _note_result(self, result: ReplicaResult) -> None:
+        """Take in the replica's report. Without one, the rest of the log is copied unchecked."""
         name = result.replica
         if result.report is None:
             self._warn(f"{name} was copied without being verified: {result.error}")
-            return None
+            self._repairs = None
+            self._checked_to = 0
+            return
         if result.report.damaged:
             raise Failure(
                 f"{name} has damage that waits for a repair, and a backup would copy it",
@@ -316,7 +310,8 @@ class DirectoryCopy:
             )
         for one in result.found:
             self._warn(f"{name} found damage, now {one.outcome}: {one.path}: {one.problem}")
-        return result.report.repaired_count
+        self._repairs = result.report.repaired_count
+        self._has_lost_messages = result.report.lost_count > 0
 
     def _require_whole_log(self, pieces: list[SegmentPiece], log: range) -> None:
         """Fail if a segment was missing or short when it was opened, before its repair."""
@@ -326,11 +321,11 @@ class DirectoryCopy:
                 "run it again",
             )
 
-    def _require_room(self) -> None:
+    def _require_room(self, new_bytes: int) -> None:
         directory = self._directory
         existing = next(path for path in (directory, *directory.parents) if path.is_dir())
         usage = shutil.disk_usage(existing)
-        needed = self.copied_bytes + SPARE_BYTES
+        needed = new_bytes + SPARE_BYTES
         shared = {Path(path).stat().st_dev for path in ("/", self._source.disk.root)}
         if self._options.is_scheduled and existing.stat().st_dev in shared:
             needed += int(usage.total * SHARED_SPARE_RATIO)

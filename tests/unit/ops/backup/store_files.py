@@ -25,6 +25,7 @@ class Replica:
         self.root, self.clock = root, ManualClock()
         self.confirmed = ConfirmedEnd(250, STORE_ID, (1, STORE_ID))
         self.repairs, self.found, self.verified_from, self.warnings = 0, (), [], []
+        self.lost_count = 0
         write(self.segment(100), LOG[:100])
         write(self.segment(200), LOG[100:])
         write(root / "config/topics.json", b"{}")
@@ -38,8 +39,13 @@ class Replica:
 
     def verify(self, offset):
         self.verified_from.append(offset)
-        report = SimpleNamespace(damaged=(), repaired_count=self.repairs)
+        return self.fetch_report(self.found)
+
+    def fetch_report(self, found=()):
+        report = SimpleNamespace(
+            damaged=(), repaired_count=self.repairs, lost_count=self.lost_count
+        )
         return ReplicaResult(
-            replica="b/2", address="", is_paired=True, found=self.found,
+            replica="b/2", address="", is_paired=True, found=found,
             report=None if self.repairs is None else report,
         )  # fmt: skip

@@ -12,6 +12,7 @@ from broker_trio.broker.pair.state_file import COPY_PATH, STATE_PATH
 from broker_trio.broker.tables.catalogue import TABLES, TableBackup
 from broker_trio.model.pair import DurableState
 from broker_trio.ops.backup import live_store
+from broker_trio.ops.backup.directory.pieces import SegmentPiece
 from broker_trio.ops.backup.live_store import LiveStore, SourceDamaged, read_tables
 from broker_trio.ops.backup.manifest import describe_file
 from broker_trio.ops.errors import SafetyRefusal
@@ -50,6 +51,13 @@ def disk(tmp_path, files):
         write(tmp_path / path, content)
     with closing(RealDisk(str(tmp_path), read_only=True)) as disk:
         yield disk
+
+
+def test_checksums_of_a_real_store_prove_any_range_with_its_filler(disk, files, tmp_path):
+    for path, base, begin, end in ((FIRST, 0, 0, SEGMENT), (SECOND, SEGMENT, 600, RECORD + 5)):
+        with (tmp_path / path).open("rb") as segment:
+            piece = SegmentPiece(base + begin, end - begin, segment, begin)
+            assert b"".join(piece.read_proven_blocks(disk)) == files[path][begin:end]
 
 
 def test_piece_ends_at_a_record_or_after_a_whole_filler(disk, files, monkeypatch):

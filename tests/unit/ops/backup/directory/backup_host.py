@@ -21,6 +21,7 @@ class FakeReplica:
         self.verified_from = []
         self.on_request = lambda: None
         monkeypatch.setattr(CopiedReplica, "ask_end", self.ask_end)
+        monkeypatch.setattr(CopiedReplica, "fetch_report", self.fetch_report)
         monkeypatch.setattr(CopiedReplica, "verify", self.verify)
 
     def ask_end(self) -> ConfirmedEnd:
@@ -29,12 +30,15 @@ class FakeReplica:
         return confirmed
 
     def verify(self, offset: int) -> ReplicaResult:
+        self.verified_from.append(offset)
+        return self.fetch_report()
+
+    def fetch_report(self) -> ReplicaResult:
         self.on_request()
         named = {"replica": "broker-a/2", "address": "", "is_paired": True}
         if self.repairs is None:
             return ReplicaResult(**named, error=UNABLE)
-        self.verified_from.append(offset)
-        report = SimpleNamespace(damaged=self.damaged, repaired_count=self.repairs)
+        report = SimpleNamespace(damaged=self.damaged, repaired_count=self.repairs, lost_count=0)
         return ReplicaResult(**named, report=report)
 
 

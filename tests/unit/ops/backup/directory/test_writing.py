@@ -1,5 +1,6 @@
 """A backup in a directory is private, durable and complete, and shares only unchanged pieces."""
 
+import errno
 import os
 from pathlib import Path
 from unittest.mock import Mock
@@ -7,11 +8,13 @@ from unittest.mock import Mock
 import pytest
 
 from broker_trio.ops.backup.copying import ConfirmedEnd
-from broker_trio.ops.backup.directory import writing
+from broker_trio.ops.backup.directory import pieces, writing
 from broker_trio.ops.backup.directory.origins import StoreFamily
 from broker_trio.ops.backup.directory.writing import BaseBackup, CopyOptions, DirectoryCopy
 from broker_trio.ops.backup.manifest import ManifestFile
 from broker_trio.ops.errors import Failure, SafetyRefusal
+from broker_trio.store.checksums.files import checksum_path
+from broker_trio.store.checksums.pages import ChecksumPage, encode_page
 from tests.unit.ops.backup.store_files import LOG, STORE_ID, write
 
 
@@ -29,14 +32,14 @@ def take(copied, number=0, base=None, **options):
     copied.synced.clear()
     options = CopyOptions(base or find_base(copied), piece_bytes=60, **options)
     directory = name_backup(copied, number)
-    copy = DirectoryCopy(copied.source, copied.verify, directory, options, copied.warnings.append)
+    copy = DirectoryCopy(copied.source, copied, directory, options, copied.warnings.append)
     copy.manifest = copy.run()
     copy.log = b"".join(path.read_bytes() for path in sorted(directory.glob("log/*")))
     return copy
 
 
 def test_all_is_private_and_on_disk_before_the_manifest(copied, monkeypatch):
-    monkeypatch.setattr(writing, "BLOCK_BYTES", 25)
+    monkeypatch.setattr(pieces, "BLOCK_BYTES", 25)
     directory = name_backup(copied, 0)
     write(directory / "log/left-over", b"!")
     assert take(copied).log == LOG[:150]
@@ -53,23 +56,107 @@ def test_all_is_private_and_on_disk_before_the_manifest(copied, monkeypatch):
 @pytest.mark.parametrize(
     ("change", "repairs", "copied_bytes", "verified_from"),
     [
-        ({}, 0, 0, [249]),
+        ({}, 0, 0, []),
         ({"end": 255}, 0, 55, [200]),
         ({"epoch": (2, STORE_ID)}, 0, 40, [160]),
         ({"epoch": (2, STORE_ID)}, 1, 40, [160]),
-        ({}, 1, 40, [249, 160]),
-        ({}, None, 40, [249]),
+        ({}, 1, 40, [160]),
+        ({}, None, 40, []),
     ],
 )
 def test_bytes_are_compared_only_if_they_may_have_changed(
     copied, change, repairs, copied_bytes, verified_from
 ):
     take(copied)
-    assert copied.verified_from == [0]
+    assert copied.verified_from == [100]
     write(copied.segment(100), LOG[:99] + b"!")
     copied.confirmed, copied.repairs = copied.confirmed._replace(**change), repairs
     assert (take(copied, 1).copied_bytes, copied.verified_from) == (copied_bytes, verified_from)
     assert len(copied.warnings) == (repairs is None)
+
+
+def write_checksums(copied, *, newest_end=300, is_adopted=False):
+    for base, end in ((100, 200), (200, newest_end)):
+        data = LOG[base - 100 : end - 100]
+        page = ChecksumPage(base, base).extend(data, is_adopted=is_adopted)
+        write(copied.root / checksum_path(base), encode_page(page))
+
+
+def repair_when_verified(copied):
+    verify = copied.verify
+
+    def repair(offset):
+        write(copied.segment(100), LOG[:100])
+        write(copied.segment(200), LOG[100:])
+        copied.repairs += 1
+        return verify(offset)
+
+    copied.verify = repair
+
+
+def test_log_that_matches_its_checksums_costs_the_replica_no_pass(copied, monkeypatch):
+    monkeypatch.setattr(pieces, "BLOCK_BYTES", 25)
+    write_checksums(copied)
+    copy = take(copied)
+    assert (copy.log, copy.manifest["source_repairs"], copied.verified_from) == (LOG[:150], 0, [])
+
+
+@pytest.mark.parametrize("offset", [100, 199, 200, 249])
+def test_damaged_byte_is_repaired_before_it_is_copied(copied, offset):
+    write_checksums(copied)
+    base = offset - offset % 100
+    damaged = bytearray(copied.segment(base).read_bytes())
+    damaged[offset - base] ^= 1
+    write(copied.segment(base), damaged)
+    repair_when_verified(copied)
+    copy = take(copied)
+    assert (copy.log, copy.copied_bytes, copied.verified_from) == (LOG[:150], 150, [base])
+    assert copy.manifest["source_repairs"] == 1
+
+
+@pytest.mark.parametrize("doubt", ["adopted", "missing", "lost message", "read error"])
+def test_replica_verifies_what_its_checksums_do_not_prove(copied, monkeypatch, doubt):
+    monkeypatch.setattr(pieces, "CHECKSUM_POLL_S", 0)
+    write_checksums(copied, is_adopted=doubt == "adopted")
+    copied.lost_count = int(doubt == "lost message")
+    if doubt == "missing":
+        (copied.root / checksum_path(100)).unlink()
+    read = os.pread
+
+    def read_bad_sector(handle, size, position):
+        is_log = "commitlog" in os.readlink(f"/proc/self/fd/{handle}")
+        if doubt == "read error" and is_log and not copied.verified_from:
+            raise OSError(errno.EIO, "a bad sector")
+        return read(handle, size, position)
+
+    monkeypatch.setattr(os, "pread", read_bad_sector)
+    assert (take(copied).log, copied.verified_from) == (LOG[:150], [100])
+
+
+def test_copy_waits_for_the_checksums_of_the_newest_bytes(copied, monkeypatch):
+    write_checksums(copied, newest_end=249)
+    monkeypatch.setattr("time.sleep", lambda _s: write_checksums(copied))
+    assert (take(copied).log, copied.verified_from) == (LOG[:150], [])
+
+
+def test_damage_in_an_unverified_base_is_not_passed_on(copied):
+    write_checksums(copied)
+    write(copied.segment(100), b"!" + LOG[1:100])
+    copied.repairs = None
+    take(copied)
+    copied.repairs = 0
+    repair_when_verified(copied)
+    assert take(copied, 1).log == LOG[:150]
+
+
+def test_half_written_piece_is_removed_if_the_base_has_it_after_the_repair(copied):
+    write_checksums(copied)
+    take(copied)
+    copied.confirmed = copied.confirmed._replace(epoch=(2, STORE_ID))
+    write(copied.segment(100), b"!" + LOG[1:100])
+    repair_when_verified(copied)
+    assert take(copied, 1, links=False).copied_bytes == 0
+    assert list(name_backup(copied, 1).glob("log/*")) == []
 
 
 def test_single_broker_has_no_epoch_that_vouches_for_its_base(copied):
