@@ -81,10 +81,15 @@ class TimerListing:
         pending = tracker.pending
         after = (second_of(header.after_due_ms), header.after_offset)
         for page in pending.in_order(SCANNED_AT_ONCE, after=after):
-            for offset in [at for _, at in page if pending.may_be_of(at, header.topic)]:
-                (timer,) = await tracker.read((offset,))
-                if timer is not None and header.topic in {None, timer.topic}:
-                    found.append(self._describe_timer(timer))
+            offsets = [at for _, at in page if pending.may_be_of(at, header.topic)]
+            while offsets:
+                timers = await tracker.read(offsets[: most - len(found)])
+                del offsets[: len(timers)]
+                found += [
+                    self._describe_timer(timer)
+                    for timer in timers
+                    if timer is not None and header.topic in {None, timer.topic}
+                ]
                 if len(found) == most:
                     return found
                 await trio.lowlevel.checkpoint()

@@ -1,14 +1,17 @@
 """A broker lists and counts exactly its pending timers."""
 
+from unittest import mock
+
 import msgspec
 import pytest
 import trio
 
-from broker_trio.broker.timers import apache_files, listing, pending, service
+from broker_trio.broker.timers import apache_files, listing, pending, service, tracker
 from broker_trio.broker.timers.progress import DoneBefore
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.sim.clock import START_MS
+from broker_trio.store.log.reader import StoreReader
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.timers import PendingTimer, TimerList
@@ -56,6 +59,26 @@ async def test_pages_follow_the_order_of_delivery(autojump_clock, monkeypatch, t
         assert (await ask_list(broker, topic="T")).pending == {"T": 4}
         others = {"(other)": 2} if topics_max == 3 else {"U": 1, "V": 1}
         assert (await ask_list(broker)).pending == {"T": 4, **others}
+
+
+async def test_timers_that_were_sent_in_a_row_are_read_together(autojump_clock):
+    async with running("timers") as broker:
+        for key in "abcdef":
+            timer(broker, 50, UNIQ_KEY=key)
+        await broker.parts.timers.catch_up()
+        with mock.patch.object(
+            StoreReader, "get_nowait", autospec=True, side_effect=StoreReader.get_nowait
+        ) as read:
+            assert await list_ids(broker, count=5) == "abcde"
+        assert [call.kwargs["count_max"] for call in read.call_args_list] == [5]
+
+
+async def test_large_timers_that_need_several_reads_are_all_listed(autojump_clock, monkeypatch):
+    monkeypatch.setattr(tracker, "BYTES_AT_ONCE", 1)
+    async with running("timers") as broker:
+        for key, seconds in zip("cab", (9, 5, 7), strict=True):
+            timer(broker, seconds, UNIQ_KEY=key)
+        assert await list_ids(broker, count=9) == "abc"
 
 
 async def test_key_finds_only_timers_that_will_be_delivered(autojump_clock):
