@@ -12,18 +12,22 @@ FIRST = f"\n## {OURS[0]}\n"
 
 
 def page() -> str:
-    """The page's text."""
+    """The page's text. A variable that several roles read stands under the first."""
     parts = [PAGE.read_text().partition(FIRST)[0]]
+    listed = set()
     for role in OURS:
         main = tree(PLAYBOOKS / "roles" / role / "meta/argument_specs.yml")["argument_specs"][
             "main"
         ]
         parts.append(f"\n## {role}\n\n{main['short_description']}\n")
-        parts.append("\n| variable | type | default | meaning |\n|---|---|---|---|\n")
+        parts.append("\n| variable | default | meaning |\n|---|---|---|\n")
         for name, option in sorted(inventory_module("variables").role_specs()[role].items()):
+            if name in listed:
+                continue
+            listed.add(name)
             default = "required" if option.get("required") else f"`{json.dumps(option['default'])}`"
             words = " ".join(option["description"].split()).replace("|", "\\|")
-            choices = ", ".join(f"`{each}`" for each in option.get("choices", []) if each)
-            kind = f"{option['type']}: {choices}" if choices else option["type"]
-            parts.append(f"| `{name}` | {kind} | {default} | {words} |\n")
+            if choices := [f"`{each}`" for each in option.get("choices", []) if each]:
+                words += f" One of {', '.join(choices)}."
+            parts.append(f"| `{name}` | {default} | {words} |\n")
     return "".join(parts)
