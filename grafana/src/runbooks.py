@@ -57,19 +57,15 @@ def runbook(alert: AlertRule) -> str:
     steps = "".join(f"{number}. {step}\n" for number, step in enumerate(alert.all_steps, 1))
     last_resort = ""
     if alert.if_that_fails:
-        last_resort = f"## If that does not help\n\n{alert.if_that_fails}\n\n"
+        last_resort = f"\n## If that does not help\n\n{alert.if_that_fails}\n"
     when = "at once" if alert.wait == "0s" else f"after {alert.wait}"
-    (group,) = (group for group, alerts in BY_GROUP.items() if alert in alerts)
     return (
         f"# {alert.name}\n\n"
         f"This `{alert.severity}` alert fires {when}. For example:\n\n"
         f"> **{example_summary(alert)}.**\n\n"
-        f"## Meaning\n\n{alert.meaning}\n\n"
+        f"{alert.meaning}\n\n"
         f"## Impact\n\n{alert.affected}\n\n"
-        f"## What to do\n{placeholders(steps)}\n{steps}\n"
-        f"{last_resort}"
-        f"## Rule\n\nSee `{RULES_ON_MONITOR}/{group}.yml`, "
-        f"and the panel *{alert.panel}* of the dashboard `{alert.dashboard}`.\n"
+        f"## What to do\n{placeholders(steps)}\n{steps}{last_resort}"
     )
 
 
@@ -104,15 +100,17 @@ def alerts_page() -> str:
     thresholds = "".join(
         f"| {name} | {one.meaning} | `{one.default}` |\n" for name, one in THRESHOLDS.items()
     )
-    histories = "".join(f"| {one.name} | {one.history} |\n" for one in ALERTS if one.history)
+    histories = "".join(
+        f"| {', '.join(alert.name for alert in ALERTS if alert.history == history)} | {history} |\n"
+        for history in dict.fromkeys(alert.history for alert in ALERTS if alert.history)
+    )
     return (
         "# Alerts\n\n"
         "A `page` means that users are affected, or will be within hours. A `ticket` needs attention this week. An `info` notifies nobody.\n"
-        "Each name links to its runbook, which names the file of its rule on a monitor; a checkout has those in `grafana/rules/`. *Fires after 2m* means that the condition must hold for that long.\n"
-        "`broker-trio runbook` lists the alerts with their summaries, and `broker-trio runbook NAME` prints a runbook, as [the console](monitoring.md#runbooks) does.\n"
-        "Without an alert, start [from the symptom](runbooks/Symptoms.md).\n"
-        "If no runbook helps, leave the stores unchanged: the [playbook](playbooks.md) `support_bundle` collects the logs of all hosts in one file.\n"
-        "`python -m grafana.src` generates this page; `grafana/README.md` explains how to add an alert.\n\n"
+        "Each name links to its runbook, which `broker-trio runbook NAME` and [the console](monitoring.md#runbooks) show too. *Fires after 2m* means that the condition must hold for that long.\n"
+        f"An alert names its Grafana panel in the annotations `panel` and `panel_url`. A monitor has each group's rules in `{RULES_ON_MONITOR}/GROUP.yml`.\n"
+        "Without an alert, or if no runbook helps, start [from the symptom](runbooks/Symptoms.md).\n\n"
+        "<!-- `python -m grafana.src` generates this page: see grafana/README.md. -->\n\n"
         f"| group | {' | '.join(SEVERITIES)} |\n|---|---|---|---|\n"
         f"{rows}\n## Thresholds\n\n"
         "The inventory can [change](monitoring.md#tune-alerts) these thresholds, and any alert's duration and severity.\n\n"

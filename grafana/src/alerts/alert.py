@@ -67,7 +67,7 @@ class AlertRule:
     """The title of the panel on that dashboard that shows the cause. The alert links to it."""
 
     meaning: str
-    """The runbook's section "Meaning": the condition of `expr` in words, and its causes."""
+    """The runbook's first paragraph: the condition of `expr` in words, and its causes."""
     affected: str
     """Its section "Impact": who notices, and how."""
     steps: list[str]

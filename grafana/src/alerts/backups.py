@@ -117,7 +117,7 @@ BACKUPS: Final = (
             "If space was short, set `broker_restore_drill_dir` to a larger disk.",
             f"If the backup is damaged, first take a good one with `{PLAY}backup -e pair=broker-a`. Later backups may share the damaged file, so give them a new directory, or a new prefix in the bucket.",
         ],
-        remedy=f"Fix the cause, and run `{PLAY}restore_drill -e pair=broker-a`. Success resolves the alert.",
+        remedy=f"Fix the cause, and run `{PLAY}restore_drill -e pair=broker-a`.",
         checked_at="20m",
         fires=[{f"{FAILED}{{{HOST}}}": "20x90", f"{PASSED}{{{HOST}}}": "10x90"}],
         silent={

@@ -58,7 +58,7 @@ BROKERS = (
         description=f"Sends to its topics fail or go to other brokers. {ASK_PAIR}",
         dashboard="bt-ha",
         panel="Writable replicas",
-        meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. Automatic failover takes seconds, so if it is on, something prevents it. With manual failover, the pair waits for you. The alert ignores a broker that is closed to producers (drained).",
+        meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. Something prevents the automatic failover, or failover is manual. The alert ignores a broker that is closed to producers (drained).",
         affected="Topics that exist only on this broker take no sends; other topics have less capacity. Consumers can still read from the slave, except with POP or gRPC.",
         steps=[
             "`broker-trio pair status broker-a` shows which replicas respond, and ends with a verdict. Outside the cluster, add `-n` with a nameserver's address and port to each command. If a name is not resolved, or the output has “the master is unreachable from here”, repair DNS or the network, and do not promote.",
@@ -69,7 +69,7 @@ BROKERS = (
             "If it says `finish` (an action was interrupted), `rejoin` (a replica is barred from being the master) or `adopt` (nameservers have forgotten the master), run the command that it shows, and return to step 1.",
             "If it says `loss`, no store is sure to be complete. Mount any missing volume first. If the verdict stays, accept the loss with the command that it shows. If both stores are empty, restore a backup instead.",
         ],
-        remedy=f"After a promotion, the pair has one copy. Start the old master: it becomes the slave and is in sync about ten seconds after it has caught up. `{PLAY}rejoin -e pair=broker-a` starts it and waits for that.",
+        remedy=f"After a promotion, the pair has one copy. Start the old master, which becomes the slave, with `{PLAY}rejoin -e pair=broker-a`.",
         if_that_fails=f"Read the verdict again. {IF_RECOVER} Do not start a second master. If the broker was removed on purpose, remove it from Prometheus' targets, as the playbook `broker_trio.cluster.decommission` does.",
         checked_at="2m",
         fires=[
@@ -167,7 +167,7 @@ BROKERS = (
         affected="If this is the slave, the pair has only one copy. If clients are affected, another alert pages.",
         steps=[
             PAIR,
-            "`broker-trio doctor --host` on its host shows the reason and the progress of recovery, as does the panel *Recovery*.",
+            "`broker-trio doctor --host` on its host shows the reason and the progress of recovery.",
             "Read the broker's log with `journalctl -u broker-trio-broker@INSTANCE -n 50`, and the kernel's with `dmesg -T | tail`.",
         ],
         remedy="Let a recovery that makes progress finish. If the broker waits for the other replica or for nameservers, start them.",
@@ -190,7 +190,7 @@ BROKERS = (
         meaning="The broker stored over six messages a minute for ten minutes, and then none for three. The producers have stopped, or cannot reach it. The alert resolves with the next message, or after an hour.",
         affected="All producers of this broker, unless they have stopped on purpose.",
         steps=[
-            "Run `broker-trio doctor` on an application's host. It distinguishes DNS failures, refused connections, timeouts and TLS errors.",
+            "Run `broker-trio doctor` on an application's host.",
             f"{PAIR} If the pair is healthy on its own hosts, do not promote or restart anything.",
         ],
         remedy="Repair the producers, or their DNS, firewall or certificates. To be paged for such a fault, add a host of their network to the inventory's group `canaries`. If they pause on a schedule, silence this alert.",
@@ -221,7 +221,7 @@ BROKERS = (
         description="Its unit has failed, keeps failing, or was stopped.",
         dashboard="bt-hosts",
         panel="Scrape targets",
-        meaning="Prometheus reaches the host's node exporter, but has mostly failed to reach the broker for two minutes. The alert fires even if the pair has failed over.",
+        meaning="Prometheus reaches the host's node exporter, but has mostly failed to reach the broker for two minutes.",
         affected="If the broker does not run, a pair without a learner has one copy and survives no further failure.",
         steps=[
             "`broker-trio doctor --host` on its host shows the last exit and its cause. If the broker is ready there, only the monitor cannot reach it.",
@@ -552,7 +552,7 @@ BROKERS = (
         meaning="Only some of the hosts were upgraded.",
         affected="None: consecutive releases work together.",
         steps=["`broker-trio cluster list` shows the version of each broker."],
-        remedy=f"Run `{PLAY}upgrade` again. It continues where it stopped.",
+        remedy=f"Run `{PLAY}upgrade` again.",
         checked_at="2h5m",
         fires=[
             {

@@ -84,7 +84,7 @@ CANARIES = (
             f"{LOG} shows why it has stopped probing.",
             "`broker-trio cluster list` shows the brokers that it should find.",
         ],
-        remedy=f"Start the canary with `{PLAY}canaries`, which also writes its settings and its secret again.",
+        remedy=f"Start the canary with `{PLAY}canaries`.",
         checked_at="4m",
         fires=[{UP: "1x2 0x20", PROBES: "0+15x2"}],
         silent={UP: "1x2 0x4 1x20", PROBES: "0+15x2 _x5 0+15x20"},

@@ -20,7 +20,7 @@ KEEPING = 'cluster="c",node_type="broker",node_id="keeping",instance="k1"'
 LAG = (
     "`broker-trio group lag billing --queues` shows whether all queues are behind or one is stuck."
 )
-WHY = "`broker-trio group why billing` names the cause, its evidence and the next command."
+WHY = "`broker-trio group why billing` names the cause and the next command."
 FILTER_WAIT = f'brokertrio_consumer_filter_wait_ratio{{{BROKER},consumer_group="billing"}}'
 SUBSCRIPTIONS = f'brokertrio_consumer_subscriptions{{{BROKER},consumer_group="billing"}}'
 OF_GROUP = "(cluster, topic, consumer_group)"
@@ -136,7 +136,7 @@ GROUPS = (
             "`broker-trio client consumers billing` names the members that differ, and how.",
             "Finish or roll back the deployment. If the members belong to different applications, give each its own group.",
         ],
-        remedy="Stop the members that should not run. The waiting messages then come by themselves.",
+        remedy="Stop the members that should not run.",
         checked_at="15m",
         fires=[{SUBSCRIPTIONS: "2x100"}],
         silent={SUBSCRIPTIONS: "_x40 2x10 stale"},

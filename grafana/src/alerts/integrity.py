@@ -82,7 +82,7 @@ INTEGRITY = (
         description="Its disk may be failing, or something else changes its files.",
         dashboard="bt-broker",
         panel="Last repair and loss",
-        meaning="A file was damaged or missing, and was copied from the other replica or rebuilt from the commit log. The failure rehearsal `corrupt_disk` causes this too. The alert resolves six hours after the last repair.",
+        meaning="A file was damaged or missing, and was copied from the other replica or rebuilt from the commit log. The drill `corrupt_disk` causes this too. The alert resolves six hours after the last repair.",
         affected="None.",
         steps=[
             f"{LAST} names the files, and what was wrong with them.",
@@ -107,7 +107,7 @@ INTEGRITY = (
         affected="None yet.",
         steps=[
             f"{LAST} shows for both replicas how far the pass is, and any unrepaired damage. If there is damage, follow [StoreCorruption](StoreCorruption.md).",
-            "Otherwise `broker-trio verify broker-a` runs a faster pass on both replicas now. Its success resolves the alert.",
+            "Otherwise `broker-trio verify broker-a` runs a faster pass on both replicas now.",
         ],
         remedy="If the store is too large to be read in one interval at the rate `store.scrub_bytes_per_s`, raise either setting. With the playbooks, put it into the inventory's `broker_settings`, and run the playbook `broker_trio.cluster.site`.",
         checked_at="62m",

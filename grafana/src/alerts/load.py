@@ -40,7 +40,7 @@ LOAD = (
         meaning="Clients ask for over 90% of what this broker can handle. The limit is its one core, its disk or its slave.",
         affected="The heaviest clients are slowed. Their sends may time out yet be stored, so retries make duplicates.",
         steps=[
-            "`broker-trio doctor` names the five heaviest clients and topics. The panels *Heaviest clients* and *Heaviest topics* show since when.",
+            "`broker-trio doctor` names the five heaviest clients and topics.",
             "Ask the owner of the heaviest client whether its sends time out. If not, a batch job may simply run to its end.",
             "If the panel *Flush latency* is high for either replica, the limit is that disk.",
         ],

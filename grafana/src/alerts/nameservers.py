@@ -35,7 +35,7 @@ NAMESERVERS = (
         meaning="One nameserver is unavailable. Clients use the others.",
         affected="None while a majority of the nameservers is up. Automatic failover needs that majority.",
         steps=[COMPARE],
-        remedy=f"Check `systemctl status broker-trio-nameserver` on its host, and start the unit or run `{PLAY}nameservers`. Its route table is complete again within 30 seconds. {IF_HOST_LOST}",
+        remedy=f"Check `systemctl status broker-trio-nameserver` on its host, and start the unit or run `{PLAY}nameservers`. {IF_HOST_LOST}",
         checked_at="3m",
         fires=[
             {UP_N: "1x2 0x20"},
@@ -128,7 +128,7 @@ NAMESERVERS = (
         meaning="The broker cannot reach this nameserver, or the nameserver refuses it.",
         affected="Clients that use this nameserver do not see the broker.",
         steps=[COMPARE, "`broker-trio doctor` shows why the registration fails."],
-        remedy=f"Start the nameserver if it is down. Otherwise run `{PLAY}site`, which gives both the same addresses and cluster secret, and opens their firewalls.",
+        remedy=f"Start the nameserver if it is down. Otherwise run `{PLAY}site`, which corrects their addresses, cluster secret and firewalls.",
         checked_at="3m",
         fires=[{f'brokertrio_nameserver_registered{{{BROKER},nameserver="n1"}}': "0x20"}],
         silent={f'brokertrio_nameserver_registered{{{BROKER},nameserver="n1"}}': "1x20"},

@@ -140,10 +140,10 @@ PAIRS = (
         meaning="No slave is connected to the master, so its failure would stop the broker. A starting slave first recovers its store: see the panel *Time left*.",
         affected='With automatic failover, the master runs degraded by default: it accepts sends and keeps one copy. A synchronous pair that is manual, paused, or set to `alone = "refuse"` refuses sends until the slave is back or you degrade it.',
         steps=[
-            f"{PAIR} Any lines under *automatic failover: on* show whether the master runs degraded, or what prevents that.",
-            f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin -e pair=broker-a`, which waits until it is in sync. The pair returns to two copies automatically. {IF_HOST_LOST}",
+            PAIR,
+            f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin -e pair=broker-a`. {IF_HOST_LOST}",
         ],
-        remedy="If the pair refuses sends and the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`. To return to two copies manually, start with `broker-trio undegrade broker-a/1 --dry-run`.",
+        remedy="If the pair refuses sends and the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
         checked_at="4m",
         fires=[{f'brokertrio_replication_replicas{{{BROKER},state="attached"}}': "0x20"}],
         silent={f'brokertrio_replication_replicas{{{BROKER},state="attached"}}': "0x6 1x20"},
@@ -160,7 +160,7 @@ PAIRS = (
         meaning="Of three replicas, the one that is not in sync does not respond, has not caught up, has a full or hanging disk, or has just stalled. After a failover, that is the former master.",
         affected="None yet. If another replica fails, the pair runs degraded or refuses sends.",
         steps=[
-            f"{PAIR} It says why no spare replica is ready.",
+            PAIR,
             "If the learner is copying the log, let it finish: the panel *Time left* says how long it needs.",
             "If its disk is full, see [DiskRefusing](DiskRefusing.md).",
         ],
@@ -251,7 +251,7 @@ PAIRS = (
             "On the slave's host, check the kernel's log with `dmesg -T | tail`, and the number of blocked processes (`b`) with `vmstat 1`.",
             "If the disk hangs, stop the slave with `systemctl stop broker-trio-broker@INSTANCE`. If the pair refuses sends, allow one copy: run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
         ],
-        remedy="Start the slave when its disk works again. It continues where it stopped.",
+        remedy="Start the slave when its disk works again.",
         checked_at="3m",
         fires=[
             {
@@ -300,7 +300,7 @@ PAIRS = (
         steps=[
             PAIR,
             "If the slave is copying the log, let it finish: that status and the panel *Time left* say how long it needs.",
-            f"If the slave is down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once it is in sync. {IF_HOST_LOST}",
+            f"If the slave is down, start it with `{PLAY}rejoin -e pair=broker-a`. {IF_HOST_LOST}",
             "If the verdict is `apply` (the changed mode is not in effect), the pair waits for its slave and most nameservers.",
         ],
         remedy="If the slave has caught up but the alert stays, require two copies: run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
@@ -324,7 +324,7 @@ PAIRS = (
         description="It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log.",
         dashboard="bt-ha",
         panel="Role changes and reconnects",
-        meaning="A replica, usually the former master, rejoined as the slave with messages that the new master never received. The rule ignores this for 20 minutes after an automatic failover (`takeover`) of a synchronous pair (`brokertrio_copies_wanted` above 1). Such a failover loses no acknowledged message.",
+        meaning="A replica, usually the former master, rejoined as the slave with messages that the new master never received. The rule ignores this for 20 minutes after an automatic failover of a synchronous pair, which loses no acknowledged message.",
         affected="Acknowledged messages may be lost if the pair is asynchronous or was degraded (acknowledging without its slave). Otherwise no producer received SEND_OK for them, and you need not send them again.",
         steps=[
             PAIR,
@@ -379,7 +379,7 @@ PAIRS = (
             f"{PAIR} With `ok`, the pair is healthy again.",
             "For `slave_stalled`, check the slave's disk with `broker-trio doctor --host` on its host.",
         ],
-        remedy=f"If the slave is still down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies automatically. {IF_HOST_LOST}",
+        remedy=f"If the slave is still down, start it with `{PLAY}rejoin -e pair=broker-a`. {IF_HOST_LOST}",
         history=REPORTS_OLD_EVENTS,
         **action_cases("degrade", "slave_gone"),
     ),
@@ -398,7 +398,7 @@ PAIRS = (
             PAIR,
             "On the master's host, `journalctl -u broker-trio-address@INSTANCE` shows the reason.",
             "If the unit is not running, start it with `systemctl start broker-trio-address@INSTANCE`.",
-            "If the journal says that another machine holds the address, remove the address from that machine. The unit then takes it by itself.",
+            "If the journal says that another machine holds the address, remove the address from that machine.",
         ],
         remedy="If that machine must keep the address, or the address is in no network of this host, choose a free IPv4 address in the layer-2 network of both hosts. Set it as `broker_address` of both replicas in the inventory, and run the playbook `broker_trio.cluster.site`, which does a rolling restart.",
         checked_at="8m",

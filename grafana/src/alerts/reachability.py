@@ -34,7 +34,7 @@ REACHABILITY = (
         meaning="The master's outgoing connections work, but for 15 s most nameservers have been unable to connect to it, which they could before. No automatic failover has replaced it.",
         affected="Clients probably cannot connect either, so sends and reads fail on this pair. Open connections may still work.",
         steps=[
-            f"{PAIR} It names the address and the nameservers' error.",
+            f"{PAIR}",
             "On the master's host, `broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
         ],
         remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. Read the verdict before you try anything else. If it says `blocked`, the slave still replicates, and failover is manual or paused or the slave is unreachable too. If it says `wait` and names no replica that takes over by itself, none can: the slave is unreachable too, or the master runs without it (degraded) and has the only copy of its latest messages. Do not promote the slave then.",
@@ -68,7 +68,7 @@ REACHABILITY = (
         meaning="Most nameservers do not hear this replica, or they can connect to the other replica but not to this one. While no majority of them responds to the monitor either, [NameserverDown](NameserverDown.md) fires instead.",
         affected="None yet. If the other replica stops, restarts or fails, so do sends.",
         steps=[
-            f"{PAIR} It names the connections that fail, and the nameservers that do not respond.",
+            f"{PAIR}",
             "On the replica's host, `broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
         ],
         remedy="Start the nameservers that are down. Let the replica connect to the nameservers' port, and let them connect to its port. Nothing needs a restart.",

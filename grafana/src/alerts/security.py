@@ -75,9 +75,9 @@ SECURITY = (
         meaning="`certificate_file` or `ca_file` is missing or damaged, the key belongs to another certificate, or no CA in `ca_file` signed the certificate.",
         affected="None until the process restarts or its certificate expires.",
         steps=[
-            "Do not restart the process. `broker-trio doctor --host` on its host names the file and the error, as does the event `tls.reload_failed` in its log."
+            "Do not restart the process. `broker-trio doctor --host` on its host names the file and the error."
         ],
-        remedy=f"Run `{PLAY}site`, which writes the files again. The process reads them within 10 s.",
+        remedy=f"Run `{PLAY}site`, which writes the files again.",
         checked_at="4m",
         fires=[{f"brokertrio_tls_reload_success{{{BROKER}}}": "1x2 0x20"}],
         silent={f"brokertrio_tls_reload_success{{{BROKER}}}": "1x12 0x10"},
@@ -97,7 +97,7 @@ SECURITY = (
             "The panel *Accounts by server* shows whose fingerprint differs. The event `accounts.exchange_failed` in that server's log gives the cause.",
             "`broker-trio doctor` shows which broker cannot reach which nameserver.",
         ],
-        remedy=f"Open the network between them. If `broker-trio account gaps` lists the account `broker-trio`, the cluster secrets differ: run `{PLAY}site`, which makes them equal.",
+        remedy=f"Open the network between them. If `broker-trio account gaps` lists the account `broker-trio`, the cluster secrets differ: run `{PLAY}site`.",
         checked_at="7m",
         fires=[
             {

@@ -24,7 +24,7 @@ TIMERS = (
         affected="Consumers receive timer messages late. None is lost.",
         steps=[
             "`broker-trio timer status` shows how many timers are pending. If the number falls, the broker is catching up.",
-            "Otherwise the event `timers.stalled` in the master's log gives the reason, such as a full disk or a missing slave. Delivery resumes once that is fixed.",
+            "Otherwise the event `timers.stalled` in the master's log gives the reason, such as a full disk or a missing slave.",
             PAIR,
         ],
         remedy="Free space on the disk, or start the missing slave. If the broker is only too slow, add a pair, or spread the timers over more time.",
@@ -46,7 +46,7 @@ TIMERS = (
         steps=[
             "`broker-trio timer status` shows their topics, and `broker-trio timer list` when they are due."
         ],
-        remedy="If the timers are intended, raise `timers.pending_max` and restart the broker, or add another broker. A million timers use up to 30 MB.",
+        remedy="If the timers are intended, raise `timers.pending_max` and restart the broker, or add another broker.",
         checked_at="8m",
         fires=[{f"brokertrio_timers_used_ratio{{{BROKER}}}": "0.9x60"}],
         silent={f"brokertrio_timers_used_ratio{{{BROKER}}}": "0.7x60"},

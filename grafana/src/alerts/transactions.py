@@ -33,7 +33,7 @@ TRANSACTIONS = (
             "`broker-trio client producers` shows whether the group is online. If so, look for failed checks in its log. If not, start a producer.",
             "If no producer of the group will run again, look up in its database how each orphaned transaction ended. `broker-trio transaction commit ID` then delivers the message, and `broker-trio transaction rollback ID` discards it.",
         ],
-        remedy="Fix the producer's transaction check, so that it returns a commit or a rollback. The broker asks again by itself.",
+        remedy="Fix the producer's transaction check, so that it returns a commit or a rollback.",
         checked_at="5m",
         fires=[{UNANSWERED: "3x24"}],
         silent={UNANSWERED: "_x16 3x8"},

@@ -38,7 +38,7 @@ BOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
 RULE_TESTS = sorted((ROOT / "grafana/rules_test").glob("*.yml"))
 RUNBOOKS = ROOT / "docs/operating/runbooks"
 DRILLS = ROOT / "docs/operating/drills.md"
-HEADINGS = ["Meaning", "Impact", "What to do", "Rule"]
+HEADINGS = ["Impact", "What to do"]
 
 
 def board(path: Path) -> dict[str, Any]:
@@ -77,12 +77,13 @@ def test_runbook_shows_summary_without_template_leftovers(alert: Any) -> None:
 
 
 @pytest.mark.parametrize("alert", ALERTS, ids=lambda a: a.name)
-def test_runbook_names_the_file_in_which_a_monitor_has_its_rule(alert: Any) -> None:
+def test_list_of_alerts_names_the_file_in_which_a_monitor_has_each_rule(alert: Any) -> None:
     variables = (ROOT / "playbooks/roles/prometheus/vars/main.yml").read_text()
     (directory,) = re.findall(r"(?m)^prometheus_etc: (.*)", variables)
-    text = (RUNBOOKS / f"{alert.name}.md").read_text()
-    (name,) = re.findall(rf"`{directory}/rules/(.*?)`", text)
-    lines = (ROOT / "grafana/rules" / name).read_text().splitlines()
+    text = (ROOT / "docs/operating/alerts.md").read_text()
+    assert f"`{directory}/rules/GROUP.yml`" in text
+    (group,) = re.findall(rf"(?m)^\| (\w+) \|.*\[{alert.name}\]", text)
+    lines = (ROOT / f"grafana/rules/{group}.yml").read_text().splitlines()
     assert f"- alert: {alert.name}" in map(str.strip, lines)
 
 
