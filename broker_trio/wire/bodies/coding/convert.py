@@ -19,8 +19,8 @@ alphabetical order, as Apache writes them, without those that are None.
 """
 
 import math
-from collections.abc import Callable, Iterable, Mapping
-from functools import cache
+from collections.abc import Callable, Mapping
+from functools import cache, partial
 from types import NoneType, UnionType
 from typing import Any, Final, NamedTuple, Union, cast, get_args, get_origin
 
@@ -33,6 +33,9 @@ LONG_MIN: Final = -(2**63)
 LONG_MAX: Final = 2**63 - 1
 DEPTH_MAX: Final = 32  # levels of a tree in an open member, one of type `object`
 DIGITS_MAX: Final = 20  # characters of an integer as text: 19 digits and a sign
+
+Reader = Callable[[object, str], Any]
+"""Converts a tree to one type. The second argument is the tree's path, for errors."""
 
 
 class _Member(NamedTuple):
@@ -103,48 +106,59 @@ def _check_plain(tree: object, path: str, depth: int) -> None:
         raise _build_type_error("plain data", tree, path)
 
 
-def read(kind: Any, tree: object, path: str = "$") -> Any:
+def read(kind: Any, tree: object) -> Any:
     """The tree as a value of `kind`. Raises `RemoteProtocolError` with the path of the member."""
-    scalar = _SCALARS.get(kind)
-    if scalar is not None:
-        return scalar(tree, path)
+    return _choose_reader(kind)(tree, "$")
+
+
+@cache
+def _choose_reader(kind: Any) -> Reader:
+    """Examine a type once, because a large table has thousands of values of it."""
+    if kind in _SCALARS:
+        return _SCALARS[kind]
     if kind is object:
-        _check_plain(tree, path, DEPTH_MAX)
-        return tree
+        return _read_open
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-        return _read_struct(kind, tree, path)
+        members = [(one, _choose_reader(one.kind)) for one in _members(kind)]
+        return partial(_read_struct, kind, members)
     origin = get_origin(kind)
     arguments = get_args(kind)
-    if origin in {Union, UnionType}:
+    if origin in {Union, UnionType}:  # None needs no reader: it counts as missing, or is dropped.
         (wanted,) = (argument for argument in arguments if argument is not NoneType)
-        return None if tree is None else read(wanted, tree, path)
+        return _choose_reader(wanted)
     if origin is dict:
-        return _read_map(arguments[0], arguments[1], tree, path)
+        read_key = _SCALARS.get(arguments[0], _queue_of_key)
+        return partial(_read_map, read_key, _choose_reader(arguments[1]))
     assert origin in {list, frozenset}, f"no reader for {kind}"
-    entries = _entries(tree, path)
-    return origin(read(arguments[0], entry, f"{path}[]") for entry in entries)
+    return partial(_read_entries, origin, _choose_reader(arguments[0]))
 
 
-def _read_struct(kind: type[msgspec.Struct], tree: object, path: str) -> msgspec.Struct:
+def _read_open(tree: object, path: str) -> object:
+    _check_plain(tree, path, DEPTH_MAX)
+    return tree
+
+
+def _read_struct(
+    kind: type[msgspec.Struct], members: list[tuple[_Member, Reader]], tree: object, path: str
+) -> msgspec.Struct:
     if not isinstance(tree, Mapping):
         raise _build_type_error("an object", tree, path)
     values = {}
-    for attribute, name, member_kind, required in _members(kind):
+    for (attribute, name, _, required), read_member in members:
         member = tree.get(name)
         if member is not None:
-            values[attribute] = read(member_kind, member, f"{path}.{name}")
+            values[attribute] = read_member(member, f"{path}.{name}")
         elif required:
             raise RemoteProtocolError(f"{path}: no {name}")
     return kind(**values)
 
 
-def _read_map(key_kind: Any, value_kind: Any, tree: object, path: str) -> dict[Any, Any]:
+def _read_map(read_key: Reader, read_value: Reader, tree: object, path: str) -> dict[Any, Any]:
     if not isinstance(tree, Mapping):
         raise _build_type_error("an object", tree, path)
-    read_key = _SCALARS.get(key_kind, _queue_of_key)
     inside = f"{path}{{}}"
     return {
-        read_key(key, inside): read(value_kind, value, inside)
+        read_key(key, inside): read_value(value, inside)
         for key, value in tree.items()
         if value is not None
     }
@@ -166,17 +180,22 @@ def _queue_of_key(key: object, path: str) -> MessageQueue:
     if isinstance(tree, tuple) and all(isinstance(e, tuple) and len(e) == 2 for e in tree):
         tree = {name: value for name, value in tree if isinstance(name, str)}
     if isinstance(tree, list | tuple) and len(tree) == 3:
-        tree = dict(zip(("topic", "brokerName", "queueId"), tree, strict=True))
-    return cast("MessageQueue", _read_struct(MessageQueue, tree, path))
+        tree = {"topic": tree[0], "brokerName": tree[1], "queueId": tree[2]}
+    return cast("MessageQueue", _choose_reader(MessageQueue)(tree, path))
 
 
-def _entries(tree: object, path: str) -> Iterable[object]:
+def _read_entries(
+    container: Callable[[list[Any]], object], read_entry: Reader, tree: object, path: str
+) -> object:
     if not isinstance(tree, list | tuple):
         raise _build_type_error("a list", tree, path)
-    return [entry for entry in tree if entry is not None]
+    inside = f"{path}[]"
+    return container([read_entry(entry, inside) for entry in tree if entry is not None])
 
 
 def _read_int(tree: object, path: str) -> int:
+    if type(tree) is int and LONG_MIN <= tree <= LONG_MAX:
+        return tree
     value: object = tree
     if isinstance(tree, str) and len(tree) <= DIGITS_MAX:
         try:
@@ -223,7 +242,7 @@ def _read_str(tree: object, path: str) -> str:
     raise _build_type_error("a string", tree, path)
 
 
-_SCALARS: Final[dict[Any, Callable[[object, str], Any]]] = {
+_SCALARS: Final[dict[Any, Reader]] = {
     int: _read_int,
     float: _read_float,
     bool: _read_bool,
@@ -231,7 +250,7 @@ _SCALARS: Final[dict[Any, Callable[[object, str], Any]]] = {
 }
 
 
-_PLAIN: Final = frozenset({int, str})  # most values of large tables: written without a call
+_PLAIN: Final = frozenset({int, str, bool, float})  # most values: written without a call
 
 
 def _build_type_error(wanted: str, tree: object, path: str) -> RemoteProtocolError:
@@ -243,7 +262,7 @@ def write(value: object, queue_key: Callable[[MessageQueue], Any]) -> Any:
     """The tree of a value; `queue_key` converts a MessageQueue that is a map key."""
     if isinstance(value, msgspec.Struct):
         return {
-            name: write(member, queue_key)
+            name: member if type(member) in _PLAIN else write(member, queue_key)
             for name, attribute in members_to_write(type(value))
             if (member := getattr(value, attribute)) is not None
         }
