@@ -17,13 +17,14 @@ import click
 import msgspec
 
 from broker_trio.cli.common.omissions import with_omissions
-from broker_trio.cli.common.widths import fit, total, widths_of
+from broker_trio.cli.common.widths import fit, widths_of
 from broker_trio.client.admin.partial import qualify
 from broker_trio.ops.text import escape_controls, one_line
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
-    from rich.text import Text
+
+    from broker_trio.cli.common.grid import Cell
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
@@ -107,8 +108,9 @@ def make_table(
 ) -> "RenderableType":
     """A table with bold headings; numbers are aligned to the right, the title has its own line."""
     from rich.console import Group  # noqa: PLC0415
-    from rich.table import Table  # noqa: PLC0415
     from rich.text import Text  # noqa: PLC0415
+
+    from broker_trio.cli.common.grid import Grid, GridColumn  # noqa: PLC0415
 
     if not rows and empty:
         return Text(escape_controls(qualify(empty)))
@@ -120,23 +122,18 @@ def make_table(
         is_numeric = bool(rows) and all(is_number(row[index]) for row in rows)
         give = "number" if is_numeric and column.give == "fold" else column.give
         numeric.append(is_numeric)
-        needed.append(widths_of(give, column.heading, [row[index].plain for row in cells]))
+        needed.append(widths_of(give, column.heading, [row[index][0] for row in cells]))
     room = width() or console().width - len("^C")  # shown behind a table that `--watch` draws
     fitted = fit(needed, [column.give == "spare" for column in named], room)
     # A spare column that does not fit has no width, and is left out.
     kept = {index: wide for index, wide in enumerate(fitted) if wide is not None}
-    table = Table(box=None, pad_edge=False, header_style="bold", width=total(list(kept.values())))
-    for index, wide in kept.items():
-        cut = named[index].give == "cut"
-        table.add_column(
-            Text(named[index].heading),
-            justify="right" if numeric[index] else "left",
-            overflow="ellipsis" if cut else "fold",
-            no_wrap=cut,
-            width=wide,
-        )
-    for row in cells:
-        table.add_row(*(row[index] for index in kept))
+    table = Grid(
+        [
+            GridColumn(named[index].heading, wide, numeric[index], named[index].give == "cut")
+            for index, wide in kept.items()
+        ],
+        [[row[index] for index in kept] for row in cells],
+    )
     return Group(Text(escape_controls(title), style="bold"), table) if title else table
 
 
@@ -147,18 +144,16 @@ def is_number(cell: object) -> bool:
     return cell is None or (isinstance(cell, int | float) and not isinstance(cell, bool))
 
 
-def _cell(cell: object) -> "Text":
-    from rich.text import Text  # noqa: PLC0415
-
+def _cell(cell: object) -> "Cell":
     if isinstance(cell, Styled):
-        return Text(one_line(cell.text), style=STYLES[cell.style])
+        return one_line(cell.text), STYLES[cell.style]
     if cell is None:
-        return Text("")
+        return "", ""
     if isinstance(cell, bool):
-        return Text("yes" if cell else "no")
+        return "yes" if cell else "no", ""
     if isinstance(cell, float):
-        return Text(rate_text(cell))
-    return Text(one_line(str(cell)))
+        return rate_text(cell), ""
+    return one_line(str(cell)), ""
 
 
 def rate_text(value: float) -> str:

@@ -24,7 +24,7 @@ from broker_trio.cli.common import streams
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.omissions import describe_omissions, with_omissions
-from broker_trio.cli.common.output import console, draw, print_json, print_result
+from broker_trio.cli.common.output import console, draw, print_json
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.partial import (
     Omission,
@@ -143,9 +143,10 @@ def show(options: WatchOptions, watch: Watch[T]) -> None:
     every_s = options.every_s
     if every_s is None:
         value = run(options.target, watch.poll)
-        print_result(
-            watch.to_json(value), lambda: draw(watch.as_table(value, Moved())), as_json=as_json
-        )
+        if as_json:
+            print_json(with_omissions(watch.to_json(value)))
+        else:
+            draw(watch.as_table(value, Moved()))
         return
     streams.end_with_reader()
     screen = PrintedLines() if as_json or not sys.stdout.isatty() else WatchScreen()
