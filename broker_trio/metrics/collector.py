@@ -17,7 +17,7 @@ A source that is a generator is suspended between samples while the server goes 
 copies (`list(table.items())`), never a live dict.
 """
 
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
@@ -93,8 +93,17 @@ class Identity(NamedTuple):
     node_id: str
 
 
+class _Intake(NamedTuple):
+    """Where the samples of one family go, and what is needed for each of them."""
+
+    label_count: int
+    lines: int
+    samples: list[Sample]
+    candidates: dict[Key, int]  # shared by all families of its rank
+
+
 class Scrape:
-    """Sorts the samples of one scrape: `add` each, then `finish`, then read `kept`."""
+    """Sorts the samples of one scrape: `add` each, then `finish`, then take the `pieces`."""
 
     def __init__(
         self,
@@ -108,67 +117,76 @@ class Scrape:
         self._before = admitted
         self._left = series_max
         self._dropped_before = dropped
-        self._known = {
-            key_of(f.name, labels): (f, labels) for f in families.values() for labels in f.zeros
+        self._ranks: defaultdict[int, dict[Key, int]] = defaultdict(dict)
+        """By rank, the label sets that ask for room, each with its number of lines."""
+        self._intakes = {
+            name: _Intake(len(family.labels), lines_of(family), [], self._ranks[rank_of(family)])
+            for name, family in families.items()
         }
-        self._ranks = {name: rank_of(family) for name, family in families.items()}
-        self._queues: defaultdict[tuple[int, bool], deque[Sample]] = defaultdict(deque)
-        """Samples that wait for room, by their rank and whether they are new."""
-        self._waiting: dict[Key, None] = {}
-        self.kept: dict[str, list[Sample]] = {name: [] for name in families}
         self.admitted: dict[Key, int] = {}
         self.dropped: dict[Key, None] = {}
         self.newly_dropped = 0
 
     def add(self, item: Sample) -> None:
-        """Add one sample.
-
-        Label sets that the catalogue lists are admitted at once, and so are those of rank 0 that
-        the previous scrape exposed. All others wait until `finish` shares out the remaining room.
-        """
-        family = self._families.get(item.name)
-        assert family is not None, f"{item.name} is not in the catalogue of this process"
-        assert len(item.labels) == len(family.labels), f"{item.name}: labels {item.labels}"
+        assert item.name in self._intakes, f"{item.name} is not in the catalogue of this process"
+        label_count, lines, samples, candidates = self._intakes[item.name]
+        assert len(item.labels) == label_count, f"{item.name}: labels {item.labels}"
         key = key_of(item.name, item.labels)
-        assert key not in self.admitted, f"{item} twice in one scrape"
-        assert key not in self._waiting, f"{item} twice in one scrape"
-        rank = self._ranks[item.name]
-        is_new = key not in self._before
-        if key in self._known or not (rank or is_new):
-            self._admit(key, item, family)
-        else:
-            self._waiting[key] = None
-            self._queues[rank, is_new].append(item)
+        assert key not in candidates, f"{item} twice in one scrape"
+        candidates[key] = lines
+        samples.append(item)
 
     def finish(self) -> Iterator[None]:
-        """Add the zeros of known label sets, and the others while there is room, in steps."""
-        for key, (family, labels) in self._known.items():
-            if key not in self.admitted:
-                self._admit(key, Sample(family.name, zero_of(family), labels), family)
-        for count, item in enumerate(self._take_waiting()):
-            key = key_of(item.name, item.labels)
-            family = self._families[item.name]
-            if lines_of(family) <= self._left:
-                self._admit(key, item, family)
+        """Admit the label sets that the catalogue lists, and the others while there is room."""
+        for family in self._families.values():
+            for labels in family.zeros:
+                key = key_of(family.name, labels)
+                candidates = self._intakes[family.name].candidates
+                if key not in candidates:
+                    self.add(Sample(family.name, zero_of(family), labels))
+                self._admit({key: candidates.pop(key)})
+        for _, candidates in sorted(self._ranks.items()):
+            if sum(candidates.values()) <= self._left:
+                self._admit(candidates)
             else:
-                self.dropped[key] = None
-                self.newly_dropped += key not in self._dropped_before
-            if count % STEP_LINES == STEP_LINES - 1:
-                yield
+                yield from self._share_room(candidates)
+            yield
 
-    def _take_waiting(self) -> Iterator[Sample]:
-        for _, queue in sorted(self._queues.items()):
-            while queue:
-                yield queue.popleft()
+    def _share_room(self, candidates: dict[Key, int]) -> Iterator[None]:
+        """Admit those of the previous scrape first, and then the new ones."""
+        for is_turn_of_old in (True, False):
+            for count, (key, lines) in enumerate(candidates.items(), 1):
+                if not count % STEP_LINES:
+                    yield
+                if (key in self._before) != is_turn_of_old:
+                    continue
+                if lines <= self._left:
+                    self._admit({key: lines})
+                else:
+                    self.dropped[key] = None
+                    self.newly_dropped += key not in self._dropped_before
 
-    def _admit(self, key: Key, item: Sample, family: Family) -> None:
-        self.admitted[key] = lines_of(family)
-        self._left -= lines_of(family)
-        self.kept[item.name].append(item)
+    def _admit(self, label_sets: dict[Key, int]) -> None:
+        self.admitted |= label_sets
+        self._left -= sum(label_sets.values())
 
     @property
     def series(self) -> int:
         return sum(self.admitted.values())
+
+    def pieces(self) -> "Iterator[PagePiece | None]":
+        """Move the samples into pieces of about `STEP_LINES` lines; None if all were dropped.
+
+        Moving lets each piece be freed once it is written. Freeing 50,000 samples takes 10 ms.
+        """
+        for name, (_, lines, samples, _) in self._intakes.items():
+            per_piece = max(1, STEP_LINES // lines)
+            while samples:
+                items = samples[:per_piece]
+                del samples[:per_piece]
+                if self.dropped:
+                    items = [one for one in items if key_of(name, one.labels) in self.admitted]
+                yield PagePiece(self._families[name], items) if items else None
 
 
 def lines_of(family: Family) -> int:
@@ -240,9 +258,7 @@ class MetricsCollector(Collector):
         self._admitted = scrape.admitted
         self._dropped = scrape.dropped
         self.series = scrape.series
-        for name, items in scrape.kept.items():
-            if items:
-                yield from pieces(self._families[name], items)
+        yield from scrape.pieces()
         for collector in self._library:
             yield list(collector.collect())
 
@@ -271,17 +287,6 @@ class MetricsCollector(Collector):
         """Samples about the previous scrape, which come first so that none is ever left out."""
         yield Sample("brokertrio_metrics_series", self.series)
         yield Sample("brokertrio_metrics_dropped_series_total", self.dropped_series)
-
-
-def pieces(family: Family, items: list[Sample]) -> Iterator[PagePiece]:
-    """Move a family's samples out of `items` into pieces of about `STEP_LINES` lines.
-
-    Moving lets each piece be freed once it is written. Freeing 50,000 samples at once takes 10 ms.
-    """
-    per_piece = max(1, STEP_LINES // lines_of(family))
-    while items:
-        yield PagePiece(family, items[:per_piece])
-        del items[:per_piece]
 
 
 def bare_name(family: Family) -> str:

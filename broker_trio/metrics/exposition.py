@@ -1,13 +1,14 @@
 """Writes the /metrics page in small steps, so that it never blocks the event loop for long.
 
 prometheus-client would write the page in one call, at 20 µs a line: 50,000 series would block the
-loop for a second. Here each step writes about 250 lines (a few milliseconds) and ends in a
+loop for a second. Here each step writes about 250 lines (under a millisecond) and ends in a
 checkpoint. Only the dozen lines about process and garbage collector are the library's. A family in
 several pieces has its `# HELP` and `# TYPE` once, before its first line.
 """
 
 import math
 from collections.abc import Iterable, Iterator
+from itertools import accumulate
 from typing import Final, final
 
 import trio
@@ -42,8 +43,16 @@ def number(value: float) -> str:
 
 def pairs(names: Iterable[str], values: Iterable[str]) -> str:
     """Labels as `name="value",…`, with escaped values."""
-    joined = ((name, value.translate(_ESCAPES)) for name, value in zip(names, values, strict=True))
+    joined = zip(names, _escape(tuple(values)), strict=True)
     return ",".join([f'{name}="{value}"' for name, value in joined])
+
+
+def _escape(values: tuple[str, ...]) -> tuple[str, ...]:
+    """Escape label values. Hardly any needs it, and `translate` is slow."""
+    text = "".join(values)
+    if "\\" in text or '"' in text or "\n" in text:
+        return tuple([value.translate(_ESCAPES) for value in values])
+    return values
 
 
 def head_of(family: Family) -> str:
@@ -55,27 +64,21 @@ def head_of(family: Family) -> str:
 def lines_of_piece(piece: PagePiece, identity: str) -> str:
     """The lines of a piece; `identity` is the text of the first labels of each."""
     family = piece.family
-    name = piece.family.name
+    name = family.name
+    template = ",".join([identity.replace("%", "%%"), *(f'{one}="%s"' for one in family.labels)])
+    bounds = (*[number(float(bound)) for bound in family.buckets], "+Inf")
     lines: list[str] = []
     for item in piece.items:
-        labels = f"{identity},{pairs(family.labels, item.labels)}" if family.labels else identity
-        if isinstance(item.value, Distribution):
-            lines += _histogram_lines(family, labels, item.value)
-        else:
-            lines.append(f"{name}{{{labels}}} {number(item.value)}\n")
+        labels = template % _escape(item.labels)
+        value = item.value
+        if not isinstance(value, Distribution):
+            lines.append(f"{name}{{{labels}}} {number(value)}\n")
+            continue
+        for bound, running in zip(bounds, accumulate(value.counts), strict=True):
+            lines.append(f'{name}_bucket{{{labels},le="{bound}"}} {running}\n')
+        lines.append(f"{name}_count{{{labels}}} {sum(value.counts)}\n")
+        lines.append(f"{name}_sum{{{labels}}} {number(value.total)}\n")
     return "".join(lines)
-
-
-def _histogram_lines(family: Family, labels: str, value: Distribution) -> Iterator[str]:
-    assert len(value.counts) == len(family.buckets) + 1, family.name
-    running = 0
-    name = family.name
-    bounds = (*[number(float(bound)) for bound in family.buckets], "+Inf")
-    for bound, count in zip(bounds, value.counts, strict=True):
-        running += count
-        yield f'{name}_bucket{{{labels},le="{bound}"}} {running}\n'
-    yield f"{name}_count{{{labels}}} {running}\n"
-    yield f"{name}_sum{{{labels}}} {number(value.total)}\n"
 
 
 @final

@@ -19,12 +19,13 @@ from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
-from broker_trio.metrics.collector import PAUSE, Sample, sample
+from broker_trio.metrics.collector import PAUSE, Sample
 from broker_trio.model.names import CANARY_GROUP, CONSUME_GROUP, is_dlq, is_retry, is_system_group
 from broker_trio.store.store import Store
 from broker_trio.wire.balance import Balance
 
-KEYS_A_STEP: Final = 100
+KEYS_A_STEP: Final = 2_000
+GROUPS_A_STEP: Final = 50  # Those that have samples are interrupted earlier, by the collector.
 
 
 class GroupParts(Protocol):
@@ -48,8 +49,9 @@ def group_samples(parts: GroupParts, now_ms: int) -> Iterator[Sample]:
         with_offsets.setdefault(group, []).append(topic)
         if count % KEYS_A_STEP == 0:
             yield PAUSE
-    for group, topics in with_offsets.items():
-        yield PAUSE
+    for count, (group, topics) in enumerate(with_offsets.items(), 1):
+        if count % GROUPS_A_STEP == 0:
+            yield PAUSE
         if parts.groups.get(group) is None or group == CONSUME_GROUP:
             continue
         if group.startswith(CANARY_GROUP):
@@ -70,33 +72,39 @@ def _lag(
     topic = balance.topic
     offsets = parts.offsets
     committed = offsets.queues(group, topic)
-    wanted = {
-        queue.queue_id: find_first_wanted(offsets, group, queue)
-        for queue in parts.store.queues.queues_of(topic)
-        if queue.queue_id in committed
-    }
-    consumed = sum(offsets.consumed(group, topic, queue_id) for queue_id in committed)
-    pulled = {
-        queue_id: max(offset, offsets.query_pulled(group, topic, queue_id))
-        for queue_id, offset in wanted.items()
-    }
     lag = balance.lag
     ready = balance.waiting - balance.unreadable
     labels = (topic, group, str(is_retry(topic)).lower(), str(is_system).lower())
-    yield sample("rocketmq_consumer_lag_messages", lag, *labels)
-    yield sample("rocketmq_consumer_inflight_messages", lag - ready, *labels)
-    yield sample("rocketmq_consumer_ready_messages", ready, *labels)
+    yield Sample("rocketmq_consumer_lag_messages", lag, labels)
+    yield Sample("rocketmq_consumer_inflight_messages", lag - ready, labels)
+    yield Sample("rocketmq_consumer_ready_messages", ready, labels)
     if committed:
-        yield sample("brokertrio_consumer_offset", consumed, topic, group)
-    ages = parts.ages
-    for name, count, since, unread in (
-        ("rocketmq_consumer_lag_latency_milliseconds", lag, ages.unconsumed_since, wanted),
-        ("rocketmq_consumer_queueing_latency_milliseconds", ready, ages.unpulled_since, pulled),
+        consumed = sum([offsets.consumed(group, topic, queue_id) for queue_id in committed])
+        yield Sample("brokertrio_consumer_offset", consumed, (topic, group))
+    unconsumed_ms: int | None = now_ms
+    unpulled_ms: int | None = now_ms
+    if lag:
+        wanted = {
+            queue.queue_id: find_first_wanted(offsets, group, queue)
+            for queue in parts.store.queues.queues_of(topic)
+            if queue.queue_id in committed
+        }
+        unconsumed_ms = parts.ages.unconsumed_since(topic, group, wanted)
+        if ready:
+            pulled = {
+                queue_id: max(offset, offsets.query_pulled(group, topic, queue_id))
+                for queue_id, offset in wanted.items()
+            }
+            is_same = pulled == wanted
+            unpulled_ms = (
+                unconsumed_ms if is_same else parts.ages.unpulled_since(topic, group, pulled)
+            )
+    for name, stored_ms in (
+        ("rocketmq_consumer_lag_latency_milliseconds", unconsumed_ms),
+        ("rocketmq_consumer_queueing_latency_milliseconds", unpulled_ms),
     ):
-        if count == 0:
-            yield sample(name, 0, *labels)
-        elif (stored_ms := since(topic, group, unread)) is not None:
-            yield sample(name, max(0, now_ms - stored_ms), *labels)
+        if stored_ms is not None:
+            yield Sample(name, max(0, now_ms - stored_ms), labels)
 
 
 def _states(group: str, balance: Balance) -> Iterator[Sample]:
@@ -106,9 +114,9 @@ def _states(group: str, balance: Balance) -> Iterator[Sample]:
     """
     topic = balance.topic
     for cause, count in balance.skipped.items():
-        yield sample("brokertrio_consumer_skipped_messages", count, topic, group, cause)
+        yield Sample("brokertrio_consumer_skipped_messages", count, (topic, group, cause))
     if is_retry(topic):
         return
     for state, figure in balance.figures().items():
         if figure is not None and (figure or state != "unknown"):
-            yield sample("brokertrio_consumer_messages", figure, topic, group, state)
+            yield Sample("brokertrio_consumer_messages", figure, (topic, group, state))

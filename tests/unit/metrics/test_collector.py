@@ -277,12 +277,12 @@ async def test_cancelled_scrape_leaves_the_next_one_complete() -> None:
         assert set(series_of((await exposition.page()).decode(), IN)) == expected
 
 
-async def test_labels_are_escaped() -> None:
+@pytest.mark.parametrize("odd", ['a"b\\c\nd', 'a"b', "a\\nb", "a\nb", "%RETRY%s"])
+async def test_labels_are_escaped(odd: str) -> None:
     """Quotes, backslashes and line ends in a label's value come back as they were."""
-    odd = 'a"b\\c\nd'
-    text = await page_of(MetricsCollector(BROKER, [messages_in([odd])]))
+    text = await page_of(MetricsCollector(BROKER._replace(cluster=odd), [messages_in([odd])]))
     (labels,) = series_of(text, IN)
-    assert dict(labels)["topic"] == odd
+    assert (dict(labels)["topic"], dict(labels)["cluster"]) == (odd, odd)
 
 
 def test_a_distribution_has_one_count_more_than_bounds() -> None:
