@@ -469,7 +469,15 @@ class BrokerParts(BrokerCore):
             ),
             QueueAdmin(store, clock, topics, offsets, sessions, self.identity),
             OverviewAdmin(
-                store, topics, groups, offsets, sessions, stats, self.balances, config.cluster_name
+                store,
+                topics,
+                groups,
+                offsets,
+                sessions,
+                stats,
+                self.balances,
+                self.ages,
+                config.cluster_name,
             ),
             self.history,
             self.runtime,

@@ -15,13 +15,14 @@ TOPICS_NAMED_MAX: Final = 3  # of one group
 
 
 class OverviewRequestHeader(Header, frozen=True, kw_only=True):
-    """OVERVIEW, which the console sends to the brokers for its lists.
+    """OVERVIEW, which the console and the commands send to the brokers for their lists.
 
     `kind` is topics, groups or consumers. The response has a `TopicRow`, a `GroupRow` or a
-    `ConsumerRow` for each.
+    `ConsumerRow` for each. `with_times` asks for each topic's `newest_ms`, which takes a read.
     """
 
     kind: str
+    with_times: bool = False
 
 
 class TopicRow(msgspec.Struct, array_like=True, gc=False):
@@ -31,6 +32,11 @@ class TopicRow(msgspec.Struct, array_like=True, gc=False):
     queues: int = 0
     messages: int = 0
     in_per_s: float = 0.0
+    brokers: int = 1  # that have the topic
+    ever: int = 0  # messages that were ever stored
+    # The last message's store time, or 0. None if it was not asked for, or comes from 0.13.0,
+    # whose rows end before `brokers`.
+    newest_ms: int | None = None
 
 
 class GroupRow(msgspec.Struct, array_like=True, gc=False):
@@ -47,6 +53,9 @@ class GroupRow(msgspec.Struct, array_like=True, gc=False):
     retrying: int = 0  # popped messages that wait for a retry, which are part of the lag
     has_topic: bool = False  # at least one of its topics exists
     is_paused: bool = False  # on at least one broker
+    # The longest that a queue has had the same next message, if the group has members; otherwise 0.
+    # None if a broker does not report it.
+    stalled_s: int | None = None
 
 
 class ConsumerRow(msgspec.Struct, array_like=True, gc=False):

@@ -12,6 +12,7 @@ import msgspec
 
 from broker_trio.model.deletion import Deletion
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.wire.headers.base import Header
 
 BACKUP_KINDS: Final = ("bucket", "directory")
 
@@ -99,6 +100,12 @@ class OverdueHold(msgspec.Struct, frozen=True):
     topic: str
     reason: str
     command: str
+
+
+class PlanFreeingRequestHeader(Header, frozen=True, kw_only=True):
+    """PLAN_FREEING. `only_overdue` leaves `keeps` empty, which takes a read for each queue."""
+
+    only_overdue: bool | None = None
 
 
 class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):

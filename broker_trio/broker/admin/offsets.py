@@ -12,11 +12,11 @@ balances (broker/balance/).
 from typing import Any, Final, final
 
 import msgspec
-import trio
 
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.balance.balances import Balances, TopicSheet
 from broker_trio.broker.balance.message_ages import Ages
+from broker_trio.broker.balance.message_times import TIMES_A_SLICE
 from broker_trio.broker.balance.removed_copies import list_removed_copies
 from broker_trio.broker.balance.undelivered import with_undelivered
 from broker_trio.broker.consume.sessions import Sessions
@@ -36,7 +36,7 @@ from broker_trio.model.group import is_paused
 from broker_trio.model.lite import bound_parent, check_lite_topic
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
-from broker_trio.runtime.slices import in_slices
+from broker_trio.runtime.slices import Slices, in_slices
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import GET_CLUSTER, UPDATE, consume_stats, named, on_topic
 from broker_trio.wire.balance import Balance
@@ -65,7 +65,7 @@ from broker_trio.wire.headers.offset import (
 
 ALL_QUEUES: Final = -1
 MINUTE_S: Final = 60.0
-GROUPS_A_SLICE: Final = 10  # in GET_BROKER_CONSUME_STATS, whose entries are long
+ROWS_A_SLICE: Final = 200  # groups and their queues, in GET_BROKER_CONSUME_STATS
 
 
 @final
@@ -154,8 +154,9 @@ class OffsetAdmin:
                     self._store, self._offsets, group, header.topic, sheets
                 )
             balances = [one.total for topic, one in sheets.items() if not named or topic in named]
+            await self._add_times([table])
             stats = ConsumeStats(
-                await self._with_times(table),
+                table,
                 self._tps(group, topics),
                 balances if serialize is Serialize.CBOR else None,
                 self._is_paused(group) if serialize is Serialize.CBOR else None,
@@ -232,17 +233,16 @@ class OffsetAdmin:
         stop = min(tags.find_stops(queue_id).values(), default=passed_to)
         return max(min(balance.filtered, passed_to - max(stop, first)), 0)
 
-    async def _with_times(
-        self, table: dict[MessageQueue, OffsetWrapper]
-    ) -> dict[MessageQueue, OffsetWrapper]:
+    async def _add_times(self, tables: list[dict[MessageQueue, OffsetWrapper]]) -> None:
         """Add the store time of each queue's last consumed message, which may be on the disk."""
-        await trio.lowlevel.checkpoint()
-        for queue, progress in table.items():
-            last = progress.consumer_offset - 1
-            if last >= self._store.queues.min_offset(queue.topic, queue.queue_id):
-                at = await self._store.reader.store_time_at(queue.topic, queue.queue_id, last)
-                table[queue] = msgspec.structs.replace(progress, last_timestamp=max(at, 0))
-        return table
+        rows = [(table, queue) for table in tables for queue in table]
+        for at in range(0, len(rows), TIMES_A_SLICE):
+            part = rows[at : at + TIMES_A_SLICE]
+            times = await self._ages.message_times.read(
+                [(one.topic, one.queue_id, table[one].consumer_offset - 1) for table, one in part]
+            )
+            for (table, queue), time in zip(part, times, strict=True):
+                table[queue] = msgspec.structs.replace(table[queue], last_timestamp=time)
 
     def broker_consume_stats(
         self, request: Request, header: GetConsumeStatsInBrokerRequestHeader
@@ -251,31 +251,41 @@ class OffsetAdmin:
         serialize = request.command.serialize
 
         async def later() -> Response:
-            groups: list[dict[str, list[ConsumeStats]]] = []
-            lag = inflight = 0
-            committed: dict[str, list[str]] = {}  # one pass: a search for each group is quadratic
-            for topic, group, _ in self._offsets.items():
-                committed.setdefault(group, []).append(topic)
-            for group in sorted(self._groups.table):
-                await trio.lowlevel.checkpoint()
-                stats = await self._stats_by_topic(
-                    group, sorted(committed.get(group, ())), serialize, is_order=header.is_order
-                )
-                for progress in (
-                    progress for one in stats for progress in one.offset_table.values()
-                ):
-                    lag += progress.broker_offset - progress.consumer_offset
-                    inflight += progress.pull_offset - progress.consumer_offset
-                if stats:
-                    groups.append({group: stats})
-            body = BrokerConsumeStats(self._identity.address, groups, lag, inflight)
-            return Response(
-                body=await in_slices(encode_in_parts(body, serialize, part=GROUPS_A_SLICE))
+            found = await in_slices(self._stats_by_group(serialize, is_order=header.is_order))
+            tables = [one.offset_table for stats in found.values() for one in stats]
+            if not header.without_times:
+                await self._add_times(tables)
+            rows = [progress for table in tables for progress in table.values()]
+            body = BrokerConsumeStats(
+                self._identity.address,
+                [{group: stats} for group, stats in found.items()],
+                sum(one.broker_offset - one.consumer_offset for one in rows),
+                sum(one.pull_offset - one.consumer_offset for one in rows),
             )
+            rows_a_group = len(rows) // max(len(found), 1) + 1
+            part = max(ROWS_A_SLICE // rows_a_group, 1)
+            return Response(body=await in_slices(encode_in_parts(body, serialize, part=part)))
 
         return later
 
-    async def _stats_by_topic(
+    def _stats_by_group(
+        self, serialize: Serialize, *, is_order: bool
+    ) -> Slices[dict[str, list[ConsumeStats]]]:
+        """Return the progress of each group that has any, without store times."""
+        with_offsets = yield from self._offsets.list_topics_by_group()
+        found = {}
+        rows = 0
+        for group in sorted(self._groups.table):
+            topics = sorted(with_offsets.get(group, ()))
+            if stats := self._stats_by_topic(group, topics, serialize, is_order=is_order):
+                found[group] = stats
+            rows += 1 + sum(len(one.offset_table) for one in stats)
+            if rows >= ROWS_A_SLICE:
+                rows = 0
+                yield
+        return found
+
+    def _stats_by_topic(
         self, group: str, with_offsets: list[str], serialize: Serialize, *, is_order: bool
     ) -> list[ConsumeStats]:
         """Return a group's progress in each topic, or with `is_order` in each ordered topic.
@@ -296,8 +306,6 @@ class OffsetAdmin:
                 stats.append(ConsumeStats(table, rate, [sheet.total], self._is_paused(group)))
             elif table:
                 stats.append(ConsumeStats(table, self._tps(group, [topic])))
-        for one in stats:
-            await self._with_times(one.offset_table)
         return stats
 
     def _lite_parent(self, group: str) -> str | None:

@@ -322,7 +322,8 @@ class TopicAdmin:
             for queue_id in range(max(config.read_queue_nums, config.write_queue_nums)):
                 low = queues.min_offset(topic, queue_id)
                 high = queues.max_offset(topic, queue_id)
-                at = await reader.store_time_at(topic, queue_id, high - 1) if high > low else 0
+                is_timed = high > low and not header.without_times
+                at = await reader.store_time_at(topic, queue_id, high - 1) if is_timed else 0
                 key = MessageQueue(topic, self._identity.broker_name, queue_id)
                 table[key] = TopicOffset(low, high, max(at, 0))
             tps = self._stats.span("TOPIC_PUT_NUMS", topic, 60.0).rate

@@ -27,6 +27,7 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.broker.balance.message_times import MessageTimes
 from broker_trio.broker.balance.store_times import StoreTimes
 from broker_trio.broker.balance.unread_times import UnreadMessage, UnreadTimes, first_waiting
 from broker_trio.broker.balance.wanted import find_first_wanted
@@ -51,6 +52,7 @@ class Ages:
         self._oldest: UnreadMessage | None = None  # its offset is a commit-log offset
         self._marks = StoreTimes()
         self._unread_times = UnreadTimes(clock, store, offsets)
+        self.message_times: Final = MessageTimes(store)  # for listings, which may wait for the disk
 
     # -- for a scrape ----------------------------------------------------------------------------
 

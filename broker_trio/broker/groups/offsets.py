@@ -50,12 +50,14 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import Epoch
 from broker_trio.runtime.seams import Clock
+from broker_trio.runtime.slices import Slices, for_each
 from broker_trio.wire.balance import SKIP_CAUSES
 
 log = structlog.get_logger()
 
 ENTRIES_MAX: Final = 500_000  # (topic, group, queue) triples
 NONE: Final = -1
+KEYS_A_SLICE: Final = 2_000
 BACKWARDS_LOG_S: Final = 1.0
 PUSH_AGAIN_S: Final = 30.0  # Java 4.9 takes 10 s to follow a reset, and rebalances every 20 s.
 
@@ -116,9 +118,11 @@ class ConsumerOffsets:
 
     def query_chosen(self, group: str, topic: str, queue_id: int) -> int:
         """The committed offset, or -1 if there is none or the broker has set it tentatively."""
-        if self.tallies.is_tentative(f"{topic}@{group}", queue_id):
+        key = f"{topic}@{group}"
+        queues = self.table.get(key)
+        if queues is None or self.tallies.is_tentative(key, queue_id):
             return NONE
-        return self.query(group, topic, queue_id)
+        return queues.get(queue_id, NONE)
 
     def commit(self, group: str, topic: str, queue_id: int, offset: int) -> bool:
         """Store a consumer's offset. Raises `Refused` 1 for a full table.
@@ -439,10 +443,23 @@ class ConsumerOffsets:
             yield topic, group, queues
 
     def topics_of(self, group: str) -> list[str]:
-        return sorted(topic for topic, name, _ in self.items() if name == group)
+        keys = (key.rpartition("@") for key in self.table if key.endswith(group))
+        return sorted(topic for topic, _, name in keys if name == group)
+
+    def list_topics_by_group(self) -> Slices[dict[str, list[str]]]:
+        """`topics_of` for all groups in one pass, unsorted."""
+        topics: dict[str, list[str]] = {}
+
+        def note(key: str) -> None:
+            topic, _, group = key.rpartition("@")
+            topics.setdefault(group, []).append(topic)
+
+        yield from for_each(self.table, note, KEYS_A_SLICE)
+        return topics
 
     def groups_of(self, topic: str) -> list[str]:
-        return sorted(group for name, group, _ in self.items() if name == topic)
+        keys = (key.rpartition("@") for key in self.table if key.startswith(topic))
+        return sorted(group for name, _, group in keys if name == topic)
 
     def delete_group(self, group: str) -> None:
         self._delete([f"{topic}@{group}" for topic in self.topics_of(group)])

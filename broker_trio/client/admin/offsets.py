@@ -264,9 +264,14 @@ class Offsets:
         removed = {broker: stats.find_removed_copies() for broker, stats in asked.answers.items()}
         return lag._replace(removed_copies=removed)
 
-    async def everything(self) -> dict[str, Lag]:
-        """The lag of every group that has committed offsets, by name."""
-        header = GetConsumeStatsInBrokerRequestHeader(is_order=False)
+    async def everything(self, *, with_times: bool = True) -> dict[str, Lag]:
+        """The lag of every group that has committed offsets, by name.
+
+        `with_times=False` spares our brokers a read for each queue, whose `last_timestamp` is 0.
+        """
+        header = GetConsumeStatsInBrokerRequestHeader(
+            is_order=False, without_times=None if with_times else True
+        )
 
         async def one(address: str) -> list[dict[str, list[ConsumeStats]]]:
             response = await self._calls.ask(address, RequestCode.GET_BROKER_CONSUME_STATS, header)

@@ -8,7 +8,7 @@ none of them knows it.
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Final, final
+from typing import Final
 
 import anyio
 import msgspec
@@ -46,7 +46,6 @@ from broker_trio.wire.headers.route import GetRouteInfoRequestHeader
 COMPARE_S: Final = 0.5  # how long a comparison of key queues waits for a nameserver
 
 
-@final
 class Nameservers:
     """The nameservers of one cluster. `timeout_s` is the deadline of one request to one of them."""
 

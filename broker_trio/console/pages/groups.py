@@ -27,13 +27,13 @@ from broker_trio.model.plurals import counted
 from broker_trio.ops.actions.dead_letters import LetterFilter, export_letters
 from broker_trio.ops.diagnosis.causes import Diagnosis, GroupCause
 from broker_trio.ops.diagnosis.diagnose import diagnose
+from broker_trio.ops.diagnosis.facts import BEHIND_S
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.balances import shown_balances
 from broker_trio.ops.views.groups import lag_to_json
 from broker_trio.ops.views.overview import group_rows
 from broker_trio.wire.overview import GroupRow
 
-BEHIND_S: Final = 60.0  # A group is behind if consuming its lag would take longer than this.
 COUNTED_MAX: Final = 1_000  # dead letters of one broker
 COUNT_S_MAX: Final = 2.0
 BALANCES_A_PAGE: Final = 32

@@ -6,11 +6,13 @@ causes, each with a command to run next. `target` supplies the connection option
 these commands.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
-from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.fixed_brokers import with_fixed_brokers
 from broker_trio.client.admin.groups import is_hidden
 from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.partial import allow_partial
@@ -54,32 +56,38 @@ async def diagnose(
     return found._replace(causes=tuple(causes))
 
 
+async def diagnose_each(
+    cluster: Cluster, target: ClusterTarget, groups: Sequence[str]
+) -> Asked[str, Diagnosis]:
+    """Diagnose several groups at once. Raises `ClientError` if no diagnosis succeeds."""
+    if not groups:
+        return Asked({}, {})
+    fixed = await with_fixed_brokers(cluster)
+    asked = await ask_each({name: name for name in groups}, partial(diagnose, fixed, target))
+    asked.require_any()
+    return asked
+
+
 async def diagnose_worst(
-    cluster: Cluster,
-    target: ClusterTarget,
-    *,
-    count: int = WORST_MAX,
-    observe_s: float = OBSERVE_S,
-    also: Iterable[str] = (),
+    cluster: Cluster, target: ClusterTarget, *, count: int = WORST_MAX
 ) -> tuple[list[Diagnosis], int]:
     """Diagnose up to `count` lagging groups. Also return how many others were not diagnosed.
 
-    Stuck groups come first, then those with the most lag, then those in `also`. Raises
-    `ClientError`, also if a master does not respond, because each diagnosis would wait for it.
+    Stuck groups come first, then those with the most lag. Raises `ClientError`, also if a master
+    does not respond, because each diagnosis would wait for it.
     """
     with allow_partial() as omissions:
-        lags = await cluster.admin.offsets.everything()
-    for name, problem in omissions.brokers.items():
-        raise ClientError(f"no response from {name}: {problem}")
+        lags = await cluster.admin.offsets.everything(with_times=False)
+    require_all_brokers(omissions.brokers)
     behind = [lag for lag in lags.values() if lag.messages and not is_hidden(lag.group)]
-    ranked = [lag.group for lag in sorted(behind, key=urgency, reverse=True)]
-    names = list(dict.fromkeys([*ranked, *also]))
-    worst = {name: name for name in names[:count]}
-    asked = await ask_each(worst, lambda name: diagnose(cluster, target, name, observe_s=observe_s))
-    if not asked.answers:
-        asked.raise_first_error()
-    found = list(asked.answers.values())  # The others count as not diagnosed.
+    names = [lag.group for lag in sorted(behind, key=urgency, reverse=True)]
+    found = list((await diagnose_each(cluster, target, names[:count])).answers.values())
     return found, len(names) - len(found)
+
+
+def require_all_brokers(missed: Mapping[str, object]) -> None:
+    for name, problem in missed.items():
+        raise ClientError(f"no response from {name}: {problem}")
 
 
 def urgency(lag: Lag) -> tuple[bool, bool, int]:

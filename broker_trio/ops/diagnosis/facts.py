@@ -36,6 +36,7 @@ from broker_trio.wire.pop.bodies import LeaseList
 
 STUCK_S: Final = 30.0  # longer than a held pull and a commit take together
 CHECKPOINT_FACTOR: Final = 5  # multiplies `stuck_s` for jobs that commit only at checkpoints
+BEHIND_S: Final = 60.0  # A group is behind if consuming its lag would take longer than this.
 OBSERVE_S: Final = 6.0  # clients commit every 5 s
 RETRIED_SHARE: Final = 0.1  # of all deliveries; fewer failures are ordinary
 

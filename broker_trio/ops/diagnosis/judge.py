@@ -64,6 +64,10 @@ from broker_trio.ops.views.balances import shown_balances
 from broker_trio.wire.access.reports import WouldBeDenial
 
 LEVELS: Final = ("fail", "warn", "info")
+NOBODY_ONLINE: Final = (
+    "no member is online: start a consumer, or check its group name and nameservers"
+)
+SUBSCRIPTIONS_DIFFER: Final = "its members subscribe differently, so messages wait"
 PENDING_NOUNS: Final = {
     "delay": "delayed message",
     "timer": "timer",
@@ -201,9 +205,9 @@ def nobody_online(facts: GroupFacts) -> Iterator[GroupCause]:
         evidence.append(f"the last message before its offset was stored {age}")
     if facts.consumed_per_s:
         evidence.append("it fetched messages in the last minute: it has just left, or only pulls")
-    text = "no member is online: start a consumer, or check its group name and nameservers"
     level: Final = "fail" if waiting else "warn"
-    yield GroupCause("nobody_online", level, text, tuple(evidence), command("client", "list"))
+    advice = command("client", "list")
+    yield GroupCause("nobody_online", level, NOBODY_ONLINE, tuple(evidence), advice)
 
 
 def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
@@ -225,9 +229,8 @@ def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
         evidence = some(variants.values())
     else:
         return
-    text = "its members subscribe differently, so messages wait"
     advice = command("client", "consumers", facts.group)
-    yield GroupCause("subscriptions_differ", "fail", text, evidence, advice)
+    yield GroupCause("subscriptions_differ", "fail", SUBSCRIPTIONS_DIFFER, evidence, advice)
 
 
 def report_shared_ids(facts: GroupFacts) -> Iterator[GroupCause]:

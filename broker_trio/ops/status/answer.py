@@ -96,7 +96,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GroupStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """A consumer group that needs attention, with the first cause that `group why` finds."""
+    """A consumer group that needs attention, with its first known cause (groups.py)."""
 
     name: str
     lag: int

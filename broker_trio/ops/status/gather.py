@@ -26,9 +26,9 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.target import ClusterTarget
-from broker_trio.ops.diagnosis.diagnose import diagnose_worst
 from broker_trio.ops.diagnosis.facts import OBSERVE_S
-from broker_trio.ops.status.answer import ClusterStatus, ExpectedServer, FiringAlert, GroupStatus
+from broker_trio.ops.status.answer import ClusterStatus, ExpectedServer, FiringAlert
+from broker_trio.ops.status.groups import check_groups
 from broker_trio.ops.status.judge import judge_status
 from broker_trio.ops.status.observation import BrokerReply, NameserverReply, Observation
 from broker_trio.ops.status.servers import broker_name_of, find_pair
@@ -39,7 +39,6 @@ from broker_trio.wire.bodies.route import ClusterInfo, decode_cluster_info
 
 T = TypeVar("T")
 
-GROUPS_MAX: Final = 100  # groups with lag or dead letters that are diagnosed
 FAILURES: Final = (ClientError, RemoteProtocolError)
 
 
@@ -95,23 +94,11 @@ async def _add_groups(seen: Observation, cluster: Cluster, target: ClusterTarget
     limit_s = cluster.calls.timeout_s + OBSERVE_S
     try:
         with trio.fail_after(limit_s), allow_partial() as omissions:
-            dead = [one.group for one in await cluster.admin.dead_letters.groups() if one.waiting]
-            diagnoses, others = await diagnose_worst(cluster, target, count=GROUPS_MAX, also=dead)
+            found, others = await check_groups(cluster, target)
     except trio.TooSlowError:
         return seen._replace(unobserved={"groups": f"that took more than {limit_s:g} s"})
     except FAILURES as error:
         return seen._replace(unobserved={"groups": str(error)})
-    found = tuple(
-        GroupStatus(
-            name=one.group,
-            lag=one.lag,
-            members=one.members,
-            cause=one.causes[0].kind,
-            text=one.causes[0].text,
-        )
-        for one in diagnoses
-        if one.problem_count
-    )
     gaps = [one.text for one in omissions]
     gaps += [f"{others} with lag or dead letters were not diagnosed"] if others else []
     return seen._replace(groups=found, unobserved={"some groups": gaps[0]} if gaps else {})

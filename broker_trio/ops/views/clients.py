@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.fixed_brokers import with_fixed_brokers
 from broker_trio.client.admin.partial import qualify, report_problems, report_right
 from broker_trio.client.admin.problems import listed
 from broker_trio.client.errors import NotAllowed
@@ -37,8 +38,9 @@ async def members_of(cluster: Cluster) -> "list[Member]":
 
 async def list_consumers(cluster: Cluster) -> "list[Member]":
     """The consumers that are online, asked group by group."""
-    groups = await cluster.admin.groups.names(system=True)
-    asked = await ask_each({name: name for name in groups}, cluster.admin.connections.consumers)
+    admin = (await with_fixed_brokers(cluster)).admin
+    groups = await admin.groups.names(system=True)
+    asked = await ask_each({name: name for name in groups}, admin.connections.consumers)
     hidden = [name for name, why in asked.problems.items() if isinstance(why, NotAllowed)]
     if hidden:
         report_right("consumers", f"this account lacks Get on the groups {listed(hidden)}")

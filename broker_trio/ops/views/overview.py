@@ -11,7 +11,9 @@ from broker_trio.client.admin.accounts.accounts import is_foreign
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.connections import Member
+from broker_trio.client.admin.fixed_brokers import with_fixed_brokers
 from broker_trio.client.admin.groups import is_hidden, listed_in
+from broker_trio.client.admin.offsets import Lag, lag_of
 from broker_trio.client.admin.problems import NoSuchBroker, reasons
 from broker_trio.client.admin.topics import users_topics
 from broker_trio.model.codes import RequestCode
@@ -36,8 +38,13 @@ class Overview(NamedTuple, Generic[R]):
     problems: dict[str, str]
 
 
-async def topic_rows(cluster: Cluster, *, system: bool = False) -> Overview[TopicRow]:
-    """The topics that this account may inspect; without `system` only those of users."""
+async def topic_rows(
+    cluster: Cluster, *, system: bool = False, with_times: bool = False
+) -> Overview[TopicRow]:
+    """The topics that this account may inspect; without `system` only those of users.
+
+    Rely on a row's `ever` and `newest_ms` only `with_times`.
+    """
     rows: dict[str, TopicRow] = {}
 
     def add(_broker: str, row: TopicRow) -> None:
@@ -45,9 +52,13 @@ async def topic_rows(cluster: Cluster, *, system: bool = False) -> Overview[Topi
             total.queues += row.queues
             total.messages += row.messages
             total.in_per_s += row.in_per_s
+            total.brokers += row.brokers
+            total.ever += row.ever
+            total.newest_ms = _max_if_known(total.newest_ms, row.newest_ms)
 
-    problems = await _ask(cluster, "topics", TopicRow, add)
-    if problems is None:
+    header = OverviewRequestHeader(kind="topics", with_times=with_times)
+    problems = await _ask(cluster, header, TopicRow, add)
+    if problems is None or (with_times and any(row.newest_ms is None for row in rows.values())):
         return await topics_one_by_one(cluster, system=system)
     names = rows if system else users_topics(rows, await cluster.nameservers.cluster_info())
     return Overview([rows[name] for name in sorted(names)], problems)
@@ -69,8 +80,9 @@ async def group_rows(cluster: Cluster) -> Overview[GroupRow]:
             total.retrying += row.retrying
             total.has_topic |= row.has_topic
             total.is_paused |= row.is_paused
+            total.stalled_s = _max_if_known(total.stalled_s, row.stalled_s)
 
-    problems = await _ask(cluster, "groups", GroupRow, add)
+    problems = await _ask(cluster, OverviewRequestHeader(kind="groups"), GroupRow, add)
     if problems is None:
         return await groups_one_by_one(cluster)
     return Overview([rows[name] for name in sorted(rows) if not is_hidden(name)], problems)
@@ -87,21 +99,27 @@ async def consumer_rows(cluster: Cluster) -> tuple[list[Member], dict[str, str]]
             row.group, "consumer", row.client_id, row.address, row.language, row.version, brokers
         )
 
-    problems = await _ask(cluster, "consumers", ConsumerRow, add)
+    problems = await _ask(cluster, OverviewRequestHeader(kind="consumers"), ConsumerRow, add)
     if problems is not None:
         return sorted(members.values()), problems
     return await list_consumers(cluster), {}
 
 
+def _max_if_known(one: int | None, other: int | None) -> int | None:
+    return None if one is None or other is None else max(one, other)
+
+
 async def _ask(
-    cluster: Cluster, kind: str, row_type: type[R], add: Callable[[str, R], None]
+    cluster: Cluster,
+    header: OverviewRequestHeader,
+    row_type: type[R],
+    add: Callable[[str, R], None],
 ) -> dict[str, str] | None:
     """Give each broker's rows to `add`. Returns the problems; None if a broker lacks OVERVIEW."""
     try:
         addresses, missing = await cluster.admin.brokers.expected()
     except NoSuchBroker:  # A cluster without brokers has no rows.
         return {}
-    header = OverviewRequestHeader(kind=kind)
 
     async def one(name: str) -> None:
         response = await cluster.calls.ask(addresses[name], RequestCode.OVERVIEW, header)
@@ -122,27 +140,33 @@ async def topics_one_by_one(cluster: Cluster, *, system: bool) -> Overview[Topic
     asked = await ask_each({name: name for name in await topics.names(system=system)}, topics.state)
     found = Overview[TopicRow]([], reasons(asked.problems))
     for name, state in asked.partial().items():
-        found.rows.append(TopicRow(name, len(state.queues), state.messages, state.puts_per_s))
+        row = TopicRow(name, len(state.queues), state.messages, state.puts_per_s, ever=state.ever)
+        row.brokers = len({queue.broker_name for queue in state.queues})
+        row.newest_ms = max((one.last_update_timestamp for one in state.queues.values()), default=0)
+        found.rows.append(row)
         found.problems.update(state.problems)
     return found
 
 
 async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
     """Compute `group_rows` by Apache's requests."""
-    admin = cluster.admin
+    admin = (await with_fixed_brokers(cluster)).admin
     problems = dict[str, str]()
+    lags = await admin.offsets.everything(with_times=False)
     dead = {one.group: one for one in await admin.dead_letters.groups()}
     topics = set(await admin.topics.names(system=True))
     tables = (await admin.groups.tables()).answers.values()
     paused = {name for table in tables for name, one in table.configs.items() if is_paused(one)}
 
     async def one(name: str) -> GroupRow:
-        lag, online = await admin.offsets.lag(name), await admin.connections.consumers(name)
+        lag = lags.get(name) or lag_of(name, (), {})
+        online = await admin.connections.consumers(name)
         problems.update(lag.problems)
         named = [t for t in (online.subscriptions if online else lag.by_topic()) if not is_retry(t)]
         row = GroupRow(name, tuple(named[:TOPICS_NAMED_MAX]), lag.messages, lag.consumed_per_s)
         row.has_topic = not topics.isdisjoint(named)
         row.is_paused = name in paused
+        row.stalled_s = 0 if online is None else _find_longest_stall_s(lag)
         if online is not None:
             row.members = len(online.members)
             row.disagrees = bool(online.disagreement)
@@ -153,3 +177,9 @@ async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
 
     asked = await ask_each({name: name for name in listed_in(tables, system=False)}, one)
     return Overview(list(asked.partial().values()), problems | reasons(asked.problems))
+
+
+def _find_longest_stall_s(lag: Lag) -> int | None:
+    if any(one.lag is None for one in lag.queues.values()):  # Apache's broker times no stalls.
+        return None
+    return max((one.stalled_ms or 0 for one in lag.queues.values()), default=0) // 1_000

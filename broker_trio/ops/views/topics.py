@@ -2,7 +2,6 @@
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.partial import report_problems
 from broker_trio.model.route import Perm, TopicRouteData
@@ -17,6 +16,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.connection.advice import no_broker
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.text import one_line
+from broker_trio.ops.views.overview import topic_rows
 from broker_trio.wire.bodies.topic_config import TopicConfigAndQueueMapping
 
 if TYPE_CHECKING:
@@ -55,27 +55,35 @@ async def overview_of(
 ) -> list[dict[str, Any]]:
     """One row a topic; `error` says why there are no figures."""
     names = await names_of(cluster, target, system=system)
-    asked = await ask_each({name: name for name in names}, cluster.admin.topics.state)
-    report_problems({f"topic {name}": why for name, why in asked.problems.items()})
-    rows = []
+    overview = await topic_rows(cluster, system=system, with_times=True)
+    found = {row.name: row for row in overview.rows}
+    rows: list[dict[str, Any]] = []
     for name in names:
-        state = asked.answers.get(name)
-        if state is None:
-            rows.append({"topic": name, "ever": 0, "error": str(asked.problems[name])})
+        row = found.get(name)
+        if row is None:
+            rows.append({"topic": name, "ever": 0, "error": _explain_gap(name, overview.problems)})
             continue
-        newest = max((each.last_update_timestamp for each in state.queues.values()), default=0)
         rows.append(
             {
                 "topic": name,
-                "brokers": len({queue.broker_name for queue in state.queues}),
-                "queues": len(state.queues),
-                "messages": state.messages,
-                "ever": state.ever,
-                "in_per_s": round(state.puts_per_s, 1),
-                "newest_ms": newest,
+                "brokers": row.brokers,
+                "queues": row.queues,
+                "messages": row.messages,
+                "ever": row.ever,
+                "in_per_s": round(row.in_per_s, 1),
+                "newest_ms": row.newest_ms,
             }
         )
+    if not overview.problems:  # Otherwise these are reported already, and explain the gaps.
+        report_problems({f"topic {row['topic']}": row["error"] for row in rows if "error" in row})
     return rows
+
+
+def _explain_gap(topic: str, problems: dict[str, str]) -> str:
+    """Say why a topic with a route has no figures. `problems` are by topic or broker name."""
+    if topic in problems:
+        return problems[topic]
+    return next(iter(problems.values()), "no broker lists it for this account")
 
 
 def state_to_json(name: str, state: "TopicState") -> dict[str, Any]:

@@ -69,6 +69,7 @@ class GetTopicStatsInfoRequestHeader(Header, frozen=True, kw_only=True):
     """GET_TOPIC_STATS_INFO."""
 
     topic: str
+    without_times: bool | None = None  # ours: spares a read for each `last_update_timestamp`
 
 
 class DeleteSubscriptionGroupRequestHeader(Header, frozen=True, kw_only=True):
@@ -116,6 +117,7 @@ class GetConsumeStatsInBrokerRequestHeader(Header, frozen=True, kw_only=True):
     """GET_BROKER_CONSUME_STATS."""
 
     is_order: bool
+    without_times: bool | None = None  # ours: spares a read for each `last_timestamp`
 
 
 class QueryTopicsByConsumerRequestHeader(Header, frozen=True, kw_only=True):

@@ -36,6 +36,7 @@ from broker_trio.wire.retention import (
     FreeingPlan,
     FreeingRequest,
     OverdueHold,
+    PlanFreeingRequestHeader,
 )
 
 EXPIRY_WAIT_S: Final = 2.0  # Apache's clients give a request 3 s.
@@ -70,7 +71,7 @@ class FreeingAdmin:
         code = RequestCode
         return (
             Route(code.DELETE_EXPIRED_COMMITLOG, None, self._expire, UPDATE_CLUSTER, "configures"),
-            Route(code.PLAN_FREEING, None, self._plan, GET_CLUSTER, "reads",
+            Route(code.PLAN_FREEING, PlanFreeingRequestHeader, self._plan, GET_CLUSTER, "reads",
                   note="ours: what keeps the oldest segments"),
             Route(code.FREE_SPACE, None, self._free, ADMINISTRATORS, "configures",
                   note="ours: deletes the oldest segments that nothing keeps"),
@@ -100,14 +101,14 @@ class FreeingAdmin:
         self._backups.note(progress.kind, progress.end, progress.taken_ms)
         return Response()
 
-    def _plan(self, request: Request, _header: None) -> Later:
+    def _plan(self, request: Request, header: PlanFreeingRequestHeader) -> Later:
         """PLAN_FREEING (26332): list what keeps the oldest segments.
 
         With a `FreeingRequest` as its body, also count what that request would delete.
         """
         command = request.command
         if not command.body:
-            return partial(self._respond_with_plan, request)
+            return partial(self._respond_with_plan, request, only_overdue=bool(header.only_overdue))
         up_to = decode_body(command.body, command.serialize, FreeingRequest).up_to
 
         async def later() -> Response:
@@ -118,15 +119,17 @@ class FreeingAdmin:
 
         return later
 
-    async def _respond_with_plan(self, request: Request) -> Response:
-        plan = await self._build_plan(with_holds=self._retention.freeing is None)
+    async def _respond_with_plan(self, request: Request, *, only_overdue: bool = False) -> Response:
+        with_holds = self._retention.freeing is None
+        plan = await self._build_plan(with_holds=with_holds, only_overdue=only_overdue)
         return Response(body=encode_body(plan, request.command.serialize))
 
-    async def _build_plan(self, *, with_holds: bool) -> FreeingPlan:
+    async def _build_plan(self, *, with_holds: bool, only_overdue: bool = False) -> FreeingPlan:
         is_master = self._role.is_master()
         overdue = await self._overdue.search() if with_holds else []
+        with_keeps = with_holds and not only_overdue
         return FreeingPlan(
-            keeps=await self._holds.list_all(is_master=is_master) if with_holds else [],
+            keeps=await self._holds.list_all(is_master=is_master) if with_keeps else [],
             overdue=[OverdueHold(one.group, one.topic, one.reason, one.command) for one in overdue],
             is_master=is_master,
             is_freeing=not with_holds,

@@ -145,23 +145,29 @@ class QueueCounter:
         for queue, at in queues.items():
             if queue.topic in by_topic:
                 by_topic[queue.topic][queue] = at
-        lags = await self._offsets.everything()
+        lags = await self._offsets.everything(with_times=False)
         topics_of = {group: {queue.topic for queue in lag.queues} for group, lag in lags.items()}
-        topics = []
+        with_offsets: dict[str, dict[str, Lag]] = {}  # by topic and group
+        for group, read in topics_of.items():
+            for topic in read:
+                with_offsets.setdefault(topic, {})[group] = lags[group]
         problems: dict[str, ClientError] = {}
-        for topic, own in by_topic.items():
+
+        async def count(topic: str) -> DeletionOfTopic:
             masters, missing = await self._brokers.expected(topic, needs_master=True)
             named = await ask_groups_of(self._calls, masters, topic)
-            problems |= {**named.problems, **missing}
+            problems.update({**named.problems, **missing})
             listed = [group for groups in named.answers.values() for group in groups]
-            known = {group: lags[group] for group, read in topics_of.items() if topic in read}
+            known = with_offsets.get(topic, {})
             readers = {
                 group: known[group] if group in known else await self._offsets.lag(group, topic)
                 for group in readers_of(topic, [*known, *listed])
                 if group != CONSUME_GROUP
             }
             resolved = resolved_letters.get(topic, 0)
-            topics.append(count_topic(topic, own, readers, resolved, unclaimed.get(topic, 0)))
+            return count_topic(topic, by_topic[topic], readers, resolved, unclaimed.get(topic, 0))
+
+        topics = list((await ask_each({topic: topic for topic in by_topic}, count)).all().values())
         started = {group for group, read in topics_of.items() if not all(map(is_retry, read))}
         started.update(
             group for one in topics if not is_retry(one.topic) for group in one.unread_by

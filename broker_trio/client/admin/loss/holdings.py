@@ -147,14 +147,19 @@ class AllHoldings:
         pending = by_kind(await self._pending.at(address))
         undecided = await self._count_undecided(address)
         tables = (await self._topics.tables()).all()
-        topics = [name for name in tables.get(broker, {}) if not is_system_topic(name)]
-        dead_queues = await self._bounds(address, [topic for topic in topics if is_dlq(topic)])
+        topics = {
+            name: config
+            for name, config in tables.get(broker, {}).items()
+            if not is_system_topic(name)
+        }
+        dead_topics = {name: config for name, config in topics.items() if is_dlq(name)}
+        dead_queues = await self._bounds(address, dead_topics)
         resolved = await self._counter.count_resolved_letters(dict.fromkeys(dead_queues, address))
         queues = await self._bounds(address, topics)
         unclaimed = {
             topic: await self._counter.count_unclaimed(address, topic)
-            for topic in topics
-            if is_lite_parent(tables[broker][topic])
+            for topic, config in topics.items()
+            if is_lite_parent(config)
         }
         deletion, problems = await self._counter.count(
             queues, resolved_letters=resolved, unclaimed=unclaimed, pending=pending
@@ -223,9 +228,12 @@ class AllHoldings:
         counts = Counter((one.producer_group, one.topic) for one in listed)
         return [Unread(group, topic, count) for (group, topic), count in sorted(counts.items())]
 
-    async def _bounds(self, address: str, topics: list[str]) -> dict[MessageQueue, TopicOffset]:
+    async def _bounds(self, address: str, topics: Mapping[str, TopicConfig]) -> Queues:
+        """The queues of these topics. Only those of topics with a retention have store times."""
+
         async def one(topic: str) -> dict[MessageQueue, TopicOffset]:
-            header = GetTopicStatsInfoRequestHeader(topic=topic)
+            has_retention = retention_hours_of(topics[topic].attributes)
+            header = GetTopicStatsInfoRequestHeader(topic=topic, without_times=not has_retention)
             response = await self._calls.ask(address, RequestCode.GET_TOPIC_STATS_INFO, header)
             return decode_body(response.body, response.serialize, TopicStatsTable).offset_table
 

@@ -30,6 +30,7 @@ from broker_trio.wire.retention import (
     FreeingRequest,
     HoldCause,
     OverdueHold,
+    PlanFreeingRequestHeader,
     RetentionHold,
 )
 
@@ -126,7 +127,8 @@ class SpaceFreer:
 
     async def list_overdue(self, address: str) -> list[OverdueHold]:
         """Ask a master for whom it keeps expired segments."""
-        return (await self._ask(address, RequestCode.PLAN_FREEING)).overdue
+        header = PlanFreeingRequestHeader(only_overdue=True)
+        return (await self._ask(address, RequestCode.PLAN_FREEING, header=header)).overdue
 
     async def free(
         self,
@@ -177,11 +179,16 @@ class SpaceFreer:
         return state
 
     async def _ask(
-        self, address: str, code: RequestCode, request: FreeingRequest | None = None
+        self,
+        address: str,
+        code: RequestCode,
+        request: FreeingRequest | None = None,
+        header: PlanFreeingRequestHeader | None = None,
     ) -> FreeingPlan:
         response = await self._calls.ask(
             address,
             code,
+            header,
             body=b"" if request is None else partial(encode_body, request),
             accept=SUCCESS_OR_UNSUPPORTED,
             longer_s=COUNTING_S,

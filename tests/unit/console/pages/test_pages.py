@@ -15,7 +15,6 @@ from broker_trio.ops.connection.target import ClusterTarget
 from broker_trio.ops.drill.page import page
 from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
-from broker_trio.ops.status import gather
 from broker_trio.ops.status.gather import fetch_status
 from broker_trio.ops.status.text import summarize
 from broker_trio.ops.views import overview
@@ -226,7 +225,7 @@ async def test_overview_agrees_with_the_requests_of_the_commands(cluster, mq):
     asked = Cluster(cluster.calls, cluster.nameservers)
     async with mq.subscribe("orders", group="idle"):
         topics = await overview.topics_one_by_one(asked, system=False)
-        assert await overview.topic_rows(asked) == topics
+        assert await overview.topic_rows(asked, with_times=True) == topics
         groups = await overview.group_rows(asked)
         assert groups == await overview.groups_one_by_one(asked)
         (expected,) = [one for one in await members_of(asked) if one.kind == "consumer"]
@@ -264,7 +263,6 @@ async def test_requests_of_a_page_do_not_grow_with_topics_and_groups(web, cluste
         return ask(self, address, code, *arguments, **named)
 
     monkeypatch.setattr(Calls, "ask", counted)
-    monkeypatch.setattr(gather, "GROUPS_MAX", 20)  # the first page diagnoses at most so many
     counts = []
     for total in (30, 120):
         for number in range(total):

@@ -60,6 +60,7 @@ BESIDE_THE_TABLE = {
     "findStart",
     "isStart",
     "indexType",
+    "withoutTimes",
     "storeId",
     "versionTimestamp",
     "versionCounter",

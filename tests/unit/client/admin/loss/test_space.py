@@ -33,7 +33,7 @@ class Pair:
     async def replicas(self):
         return [SimpleNamespace(broker_name="b", address=name) for name in self._replicas]
 
-    async def ask(self, address, code, *, body, **_):
+    async def ask(self, address, code, _header, *, body, **_):
         one = self._replicas[address]
         if code == RequestCode.FREE_SPACE:
             asked = decode_body(body(Serialize.JSON), Serialize.JSON, FreeingRequest)
