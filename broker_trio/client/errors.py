@@ -18,7 +18,6 @@
       ClientClosed               the client was closed, not yet entered, or made before a fork
 
 `retriable`: the same call may succeed later or at another broker, and repeating it does no harm.
-After `BatchFailed`, repeat only the messages without a receipt.
 `unknown`: the request may have been carried out, although no response has confirmed that.
 """
 
@@ -220,7 +219,8 @@ class BatchFailed(ClientError):
     """Some messages of a batch were not stored, or may not have been; `cause` is the first error.
 
     `receipts` has one entry per message, in order, and None for each message without a receipt.
-    `retriable` and `unknown` are those of `cause`.
+    `unknown` is that of `cause`. So is `retriable`, unless a message has a receipt: the same call
+    would store that message again. Then `cause.retriable` says whether to send the others again.
     """
 
     def __init__(self, receipts: "Sequence[Receipt | None]", cause: ClientError) -> None:
@@ -228,7 +228,7 @@ class BatchFailed(ClientError):
         self.cause = cause
         missing = sum(receipt is None for receipt in self.receipts)
         super().__init__(f"{missing} of {len(self.receipts)} messages have no receipt: {cause}")
-        self.retriable = cause.retriable
+        self.retriable = cause.retriable and missing == len(self.receipts)
         self.unknown = cause.unknown
 
 

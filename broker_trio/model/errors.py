@@ -27,8 +27,7 @@ def _without_init(kind: type[BrokerTrioError], args: tuple[object, ...]) -> Brok
 class ClientError(BrokerTrioError):
     """Base class of the exceptions that a client raises.
 
-    `retriable`: the same call may be made again, on another broker or later, without harm. After
-    `BatchFailed`, repeat only the messages without a receipt.
+    `retriable`: the same call may be made again, on another broker or later, without harm.
     `unknown`: the request may have been executed, although no response has confirmed that.
     """
 

@@ -414,8 +414,19 @@ async def test_a_batch_that_fails_half_way_tells_which_part_was_stored(
         with pytest.raises(BatchFailed, match="3 of 5 messages have no receipt") as caught:
             await mq.send_batch("t", [b"a", b"b", b"c", b"d", b"e"])
     assert [one is not None for one in caught.value.receipts] == [True, True, False, False, False]
-    assert caught.value.retriable
+    assert not caught.value.retriable, "the same call would store a and b again"
     assert isinstance(caught.value.cause, BrokerRefused)
+    assert caught.value.cause.retriable
+
+
+async def test_a_refused_batch_without_any_receipt_may_be_repeated(
+    net: FakeNet, autojump_clock: object
+):
+    net.mood = dict.fromkeys(net.brokers.values(), ResponseCode.SERVICE_NOT_AVAILABLE)
+    async with net.client(batch_messages_max=2, send_attempts_max=1) as mq:
+        with pytest.raises(BatchFailed, match="3 of 3 messages have no receipt") as caught:
+            await mq.send_batch("t", [b"a", b"b", b"c"])
+    assert caught.value.retriable
 
 
 async def test_an_empty_batch_is_nothing(net: FakeNet):
