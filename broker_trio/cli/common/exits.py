@@ -27,7 +27,8 @@ class CommandFailed(click.ClickException):
     def __init__(self, failure: Failure) -> None:
         super().__init__(failure.message)
         self.advice = failure.advice
-        self.exit_code = EXIT_CODES.get(type(failure), 1)  # type: ignore[misc]  # Click reads it here
+        codes = (code for kind, code in EXIT_CODES.items() if isinstance(failure, kind))
+        self.exit_code = next(codes, 1)  # type: ignore[misc]  # Click reads it here
 
     def show(self, file: IO[Any] | None = None) -> None:
         """Print the message and the next command to stderr."""

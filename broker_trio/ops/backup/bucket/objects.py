@@ -63,8 +63,10 @@ class RequestRetries:
                 now = self._clock.monotonic()
                 if deadline is None:
                     deadline = now + self._patience_s
-                if now >= deadline or not self._has_responded:
+                if not self._has_responded:
                     raise
+                if now >= deadline:  # A part may be done, which `BucketUnreachable` would deny.
+                    raise Failure(failure.message, failure.advice) from failure
                 self._warn(f"{failure.message}; trying for another {deadline - now:.0f} s")
                 self._clock.sleep(pause_s)
                 pause_s = min(2 * pause_s, PAUSE_S_MAX)

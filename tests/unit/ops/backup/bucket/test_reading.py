@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.ops.backup import store_writer
 from broker_trio.ops.backup.bucket import objects
 from broker_trio.ops.backup.bucket.layout import Lineage
@@ -100,10 +101,13 @@ def test_outage_is_waited_for_only_once_the_bucket_has_responded():
     made = HourlyBackups(1)
     made.objects.on_request = refuse
     clock = made.objects.clock
-    for bucket, waited_s in ((made.objects.open_bucket(300), 0), (made.bucket, 300)):
+    # Exit code 4 says that nothing was done, which is certain only without any response.
+    cases = ((made.objects.open_bucket(300), 0, 4), (made.bucket, 300, 1))
+    for bucket, waited_s, exit_code in cases:
         began = clock.monotonic()
-        with pytest.raises(BucketUnreachable):
+        with pytest.raises(Failure, match="no route") as caught:
             bucket.list_brokers()
+        assert CommandFailed(caught.value).exit_code == exit_code
         assert waited_s <= clock.monotonic() - began <= 1.05 * waited_s
 
 
