@@ -154,7 +154,7 @@ class Confirmation:
             print_json({**tree, "done": False})
         elif not (self.dry_run or is_too_much) and at_terminal():
             click.echo(escape_controls(text), err=True)
-            if click.confirm("Do it?", err=True):
+            if ask_yes("Do it?"):
                 return
             text = "nothing was done"
         if unread is not None:
@@ -223,6 +223,15 @@ needless_yes_option = click.option(
 def at_terminal() -> bool:
     """Whether a person can be prompted: stdin and stderr are terminals."""
     return sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def ask_yes(question: str, *, err: bool = True) -> bool:
+    """Prompt on stderr, or else on stdout. Ctrl-C and the end of the input mean no."""
+    try:
+        return click.confirm(question, err=err)
+    except click.Abort:
+        click.echo(err=err)
+        return False
 
 
 def was_typed(name: str) -> bool:

@@ -12,7 +12,7 @@ import click
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.confirmation import at_terminal, typed_again
+from broker_trio.cli.common.confirmation import ask_yes, at_terminal, typed_again
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.consume.lite_topics import LiteRequests, open_lite_topic, print_lite_topic
 from broker_trio.cli.consume.printing import Printing
@@ -153,7 +153,7 @@ def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> Non
         f"commits its offsets: they may miss what it prints\n   or: {advice}",
         err=True,
     )
-    if at_terminal() and not click.confirm("Consume anyway?", err=True):
+    if at_terminal() and not ask_yes("Consume anyway?"):
         raise SafetyRefusal("nothing was consumed", advice)
 
 

@@ -3,8 +3,9 @@
 An operator's commands that change a pair (`promote`, `switchover`, `degrade`, `fence` and so on, in
 command.py) all end in `carry_out`, which goes this way:
 
-    poll ─▶ plan ─▶ print ─┬─ nothing left to do ─▶ 0      ├─ --dry-run ─▶ 0
-                           ├─ a check refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5
+    poll ─▶ plan ─▶ print ─┬─ nothing left to do, or --dry-run ─▶ 0
+                           ├─ a check refuses, or no is typed ──▶ 3
+                           └─ yes ─▶ actions ─▶ watched ─▶ 0 or 5
 
 The command first polls the pair's replicas and the nameservers; their statuses are a `PairView`.
 From that it builds a *plan*: safety checks, the steps to take, and what may be lost.
@@ -19,7 +20,7 @@ from dataclasses import dataclass
 
 import click
 
-from broker_trio.cli.common.confirmation import typed_again
+from broker_trio.cli.common.confirmation import ask_yes, typed_again
 from broker_trio.cli.common.output import print_json
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.pairs import NotInForce, PairOrderRefused
@@ -27,7 +28,7 @@ from broker_trio.client.admin.pairs.plans import PairPlan
 from broker_trio.client.admin.pairs.verdict import verdict as judge_pair
 from broker_trio.client.admin.pairs.view import PairView, is_master_shut_off
 from broker_trio.model.pair import MemberStatus, state_text
-from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.advice import nameserver_option, next_command, require_known_pair
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown, SafetyRefusal
 
@@ -54,17 +55,13 @@ class How:
             click.echo(text)
 
     def ask(self) -> None:
-        """Ask for confirmation. Without it, raises `Failure` with the command plus `--yes`."""
+        """Ask for confirmation. Without it, raises `SafetyRefusal`, which advises `--yes`."""
         if self.yes:
             return
         if self.as_json:
             raise click.UsageError("--json cannot ask for confirmation: add --yes or --dry-run")
-        try:
-            if click.confirm("Do it?"):
-                return
-        except click.Abort:  # Ctrl-C, or the end of the input
-            click.echo()
-        raise Failure("nothing was done", next_command(typed_again("--yes"), self.target))
+        if not ask_yes("Do it?", err=False):
+            raise SafetyRefusal("nothing was done", next_command(typed_again("--yes"), self.target))
 
 
 def find(view: PairView, wanted: str) -> MemberStatus:
@@ -90,10 +87,14 @@ async def _make_plan(
         if not how.as_json:
             click.echo(f"waiting: {refused.refusal}", err=True)
 
+    def build_if_known(view: PairView) -> PairPlan:
+        require_known_pair(view, nameserver_option(how.target))
+        return build(view)
+
     async def plan_within(within_s: float | None) -> PairPlan:
         return await cluster.admin.pairs.plan(
             name,
-            build,
+            build_if_known,
             replicas=how.replicas,
             wait_s=how.wait_s,
             on_wait=show_wait,

@@ -9,7 +9,7 @@ import shlex
 
 from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.connection.advice import nameserver_option
+from broker_trio.ops.connection.advice import nameserver_option, require_known_pair
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.text import span_text
@@ -26,6 +26,7 @@ def set_pause(
 
     async def work(cluster: Cluster) -> tuple[list[str], list[str]]:
         view = await cluster.admin.pairs.look(name, replicas, within_s=cluster.calls.timeout_s)
+        require_known_pair(view, option)
         if not view.replicas:
             text = f"no replica of the pair {name} responds"
             raise NobodyReached(text, f"broker-trio pair status {shlex.quote(name)}{option}")

@@ -53,6 +53,7 @@ from broker_trio.remoting.client import TlsRefused, Unreachable
 from broker_trio.wire.frames.frame import HTTP_PORT
 
 if TYPE_CHECKING:
+    from broker_trio.client.admin.pairs.view import PairView
     from broker_trio.ops.connection.target import ClusterTarget
 
 ADVICE: Final = {
@@ -113,6 +114,16 @@ async def no_group(cluster: Cluster, error: NoSuchGroup, target: "ClusterTarget"
     near = get_close_matches(error.group, others, n=1, cutoff=SIMILAR)
     text = f"{error}; did you mean {near[0]}?" if near else str(error)
     return Failure(text, next_command(advice_of(error, target.identity.user), target))
+
+
+def require_known_pair(view: "PairView", option: str = "") -> None:
+    """Raise `Failure` for a mistyped name, which would otherwise look like a pair that is down.
+
+    `option` is the result of `nameserver_option`.
+    """
+    if view.is_unknown:
+        text = f"no nameserver knows a pair named {view.broker_name}"
+        raise Failure(text, f"broker-trio cluster list{option}")
 
 
 def no_broker(target: "ClusterTarget") -> NobodyReached:

@@ -585,7 +585,7 @@ def _explain_missing_replicas(view: PairView) -> str:
         return f"{text}; but the nameservers hear {running}: open its ports, or start the other one"
     if view.silent:
         return text
-    if all(one.record is None for one in view.nameservers.values()):
+    if view.is_unknown:
         return "no replica is registered, and no nameserver has its epoch record: check the name"
     return (
         "no replica is registered: the pair is down, or it was decommissioned and needs nothing; "

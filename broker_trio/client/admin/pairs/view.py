@@ -79,6 +79,11 @@ class PairView(NamedTuple):
         return found
 
     @property
+    def is_unknown(self) -> bool:
+        """Return whether every nameserver has responded, and knows nothing of the pair."""
+        return not (self.replicas or self.classic or self.silent or self.records)
+
+    @property
     def _kept(self) -> list[DurableState]:
         return [status.kept for status in self.replicas.values() if status.kept is not None]
 

@@ -23,6 +23,7 @@ from broker_trio.client.admin.statistics import Summary
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus
+from broker_trio.ops.connection.advice import require_known_pair
 from broker_trio.ops.doctor.cluster_facts import fetch_proxies
 from broker_trio.ops.drill.catalogue import OF_THE_HOST, RECOVERY_S, TOPIC, Drill, fault_seconds
 from broker_trio.ops.drill.modes import drill_of, mode_of
@@ -89,6 +90,7 @@ async def before(
     pair = asked.pair or await only_pair(cluster)
     # Unlike a failover, a drill has the time to wait for a slow replica.
     view = await cluster.admin.pairs.look(pair, within_s=cluster.calls.timeout_s)
+    require_known_pair(view)
     if not view.replicas:
         raise NobodyReached(f"no replica of {pair} responds", "broker-trio pair status " + pair)
     replicas = {f"{pair}/{status.replica_id}": status for status in view.replicas.values()}

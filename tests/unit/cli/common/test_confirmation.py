@@ -93,14 +93,16 @@ def test_a_dry_run_ends_as_the_change_would(cluster: Live, name: str) -> None:
     assert queues_of(cluster, name) == (2, 2)
 
 
-@pytest.mark.parametrize(("answer", "code", "left"), [("y", 0, []), ("n", 3, [1]), ("", 3, [1])])
+@pytest.mark.parametrize(
+    ("answer", "code", "left"), [("y\n", 0, []), ("n\n", 3, [1]), ("\n", 3, [1]), ("", 3, [1])]
+)
 def test_terminal_user_is_asked_to_confirm(
     cluster: Live, monkeypatch: pytest.MonkeyPatch, answer: str, code: int, left: list[int]
 ) -> None:
-    topic = f"asked-{answer or 'nothing'}"
+    topic = f"asked-{answer.encode().hex()}"
     filled(cluster, topic, 1, queues=1)
     monkeypatch.setattr(confirmation, "at_terminal", lambda: True)
-    result = cluster.run("topic", "delete", topic, stdin=f"{answer}\n", code=code)
+    result = cluster.run("topic", "delete", topic, stdin=answer, code=code)
     assert f"topic {topic} holds 1 messages, which would be lost" in result.stderr
     assert "Do it? [y/N]" in result.stderr
     assert "accepted:" not in result.stderr, "what was just shown is not said again"

@@ -100,7 +100,7 @@ def test_a_dry_run_shows_the_plan_and_sends_no_action(run, pair: FakePair, case:
 def test_plan_is_shown_before_the_prompt(run, pair: FakePair, case: Case):
     """A no changes nothing; a yes does it."""
     case.before(pair)
-    no = run(*case.words, stdin="n\n", code=1)
+    no = run(*case.words, stdin="n\n", code=3)
     assert no.stdout.index("step 1") < no.stdout.index("Do it?")
     assert pair.orders == []
     assert run(*case.words, stdin="y\n").exit_code == 0
@@ -112,7 +112,7 @@ def test_unconfirmed_command_prints_the_confirming_command(run, pair: FakePair, 
     master_down(pair)
     asked = ";".join(ADDRESSES.values())
     words = f"promote broker-a/2 --one-copy --replica {asked}"
-    ended = run(*words.split(), stdin=response, code=1)
+    ended = run(*words.split(), stdin=response, code=3)
     assert "error: nothing was done" in ended.stderr
     command = f"broker-trio promote broker-a/2 --one-copy --replica '{asked}' "
     assert f" next: {command}" in ended.stderr

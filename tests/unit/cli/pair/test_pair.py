@@ -101,7 +101,7 @@ def test_promote_prints_its_plan_asks_and_watches(run, pair: FakePair):
     assert (dry.exit_code, pair.orders) == (0, [])
     assert "step 2   broker-a/2 acknowledges with one copy" in dry.stdout
     assert "lost     nothing that was acknowledged with two copies" in dry.stdout
-    assert run("promote", "broker-a/2", stdin="n\n").exit_code == 1
+    assert run("promote", "broker-a/2", stdin="n\n").exit_code == 3
     assert pair.orders == []
     done = run("promote", "broker-a/2", "--one-copy", "--yes", "--json", code=0)
     assert json.loads(done.stdout)["status"]["state"] == "owner"
