@@ -51,8 +51,7 @@ class Guarded:
     confirmation. An action whose plan names each message may go on after `grow` instead, if
     `is_spared` then finds what has come. `grow` is None if no time passes after the plan.
 
-    `may_fail` marks a command that exits with 1, not with 3 or 4, if it cannot even find what it is
-    to work on. `only_checks` marks a playbook's check, after which other tasks make the change.
+    `only_checks` marks a playbook's check, after which other tasks make the change.
     """
 
     subject: str
@@ -62,7 +61,6 @@ class Guarded:
     prepare: tuple[Step, ...] = ()
     faults: Mapping[str, Step] = field(default_factory=lambda: BLIND)
     is_spared: Callable[[Running], Awaitable[bool]] | None = None
-    may_fail: bool = False
     only_checks: bool = False
     on_disk: bool = False
 
@@ -266,28 +264,20 @@ GUARDED = [
     *command("offset clone", "ahead billing", move_ahead, prepare=(add_group_ahead,)),
     *command("offset reset", "billing orders --to last", move_back),
     *command("offset reset", "bots chats --to last", send_chat, **CHATS),
-    *command(
-        "offset reset", "bots chats --to last --lite-topic chat-1", send_chat, **CHATS,
-        may_fail=True,
-    ),
-    *command(
-        "offset undo", "billing", forget_offsets, prepare=(reset_from_the_end,), may_fail=True
-    ),
+    *command("offset reset", "bots chats --to last --lite-topic chat-1", send_chat, **CHATS),
+    *command("offset undo", "billing", forget_offsets, prepare=(reset_from_the_end,)),
     *command("dlq dismiss", "billing", add_letter, **LETTERS),
-    *command("cluster free", MASTER, add_reader_of_audit, **BOTH_REPLICAS, may_fail=True),
+    *command("cluster free", MASTER, add_reader_of_audit, **BOTH_REPLICAS),
     *command("cluster config", f"{MASTER} --set retention_hours=0", add_segment),
     *command("cluster config", f"{MASTER} --set disk_used_ratio_force=1%", add_segment),
     *command(
         "cluster config", f"{MASTER} --reload", add_segment,
         prepare=(partial(ways.write_both_files, text=SHORTER),), faults={**BLIND, **SLAVE_FROZEN},
     ),
-    Guarded(
-        "timer cancel", "timer cancel", AtPrompt("timer cancel orders FIRST"), None, **TIMER,
-        may_fail=True,
-    ),
+    Guarded("timer cancel", "timer cancel", AtPrompt("timer cancel orders FIRST"), None, **TIMER),
     Guarded(
         "transaction rollback", "transaction rollback", AtPrompt("transaction rollback FIRST"),
-        add_given_up, **GIVEN_UP, may_fail=True,
+        add_given_up, **GIVEN_UP,
     ),
     Guarded(
         "promote", "promote", AtPrompt(f"promote {MASTER}/2"), leave_slave_behind, **LOST_MASTER

@@ -115,7 +115,7 @@ def test_action_that_cannot_count_changes_nothing(
     before = stage.do(read_state)
     outcome = action.way(stage, None)
     assert not outcome.is_done, outcome.text
-    assert outcome.claims_no_change or action.may_fail, outcome.text
+    assert outcome.claims_no_change, outcome.text
     assert list_changes(stage, before) == {}, outcome.text
 
 

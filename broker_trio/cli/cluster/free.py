@@ -11,7 +11,7 @@ from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_json
 from broker_trio.cli.common.progress import PacedProgress, moving_line
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.loss.space import FreedReplica, SpaceFreer, SpacePlan
+from broker_trio.client.admin.loss.space import CannotFree, FreedReplica, SpaceFreer, SpacePlan
 from broker_trio.client.admin.loss.wording import describe_deletion
 from broker_trio.model.parse.sizes import bytes_text, read_size
 from broker_trio.ops.connection.advice import next_command
@@ -74,7 +74,10 @@ def free(
     async def make_plan(cluster: Cluster) -> SpacePlan:
         size_bytes = None if size is None else read_size(size)
         freer = SpaceFreer(cluster.calls, cluster.admin.brokers)
-        return await freer.plan(broker, size_bytes=size_bytes, end=up_to, ignored=ignored)
+        try:
+            return await freer.plan(broker, size_bytes=size_bytes, end=up_to, ignored=ignored)
+        except CannotFree as error:
+            raise SafetyRefusal(str(error)) from error
 
     plan = run(confirmation.target, make_plan)
     tree = {"broker": broker, "plan": plan}

@@ -4,11 +4,14 @@ An admin call such as a topic's deletion raises `LossRefused` if it would lose m
 operator has consented with `accept_loss`. `attempt` lets a caller show that loss and ask first.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, TypedDict, TypeVar
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.guard import Loss, LossRefused
+from broker_trio.client.errors import NoRoute
+from broker_trio.ops.errors import SafetyRefusal
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
@@ -38,3 +41,14 @@ async def attempt(
         return await change(cluster.admin, Consent(accept_loss=accept_loss, dry_run=dry_run))
     except LossRefused as refusal:
         return refusal
+
+
+@contextmanager
+def refusing_without_master() -> Iterator[None]:
+    """Raise `SafetyRefusal` if the subject of a change may be at a broker without a master."""
+    try:
+        yield
+    except NoRoute as error:
+        if error.topic:
+            raise
+        raise SafetyRefusal(str(error), UNCOUNTED_ADVICE) from error

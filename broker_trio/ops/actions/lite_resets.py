@@ -13,7 +13,8 @@ from broker_trio.client.admin.loss.wording import describe_uncounted
 from broker_trio.client.admin.offsets import Place, count_waiting
 from broker_trio.client.errors import ClientError
 from broker_trio.model.lite import is_lite_parent
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.actions.consent import UNCOUNTED_ADVICE
+from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import time_text
 
 
@@ -89,7 +90,8 @@ async def plan_lite_reset(
     rows = [row for row in page.rows if row.broker in masters]
     if not rows:
         silent = "".join(f"; no response from {one}: {why}" for one, why in page.problems.items())
-        raise Failure(f"{parent} has no lite topic {name}{silent}")
+        text = f"{parent} has no lite topic {name}{silent}"
+        raise SafetyRefusal(text, UNCOUNTED_ADVICE) if silent else Failure(text)
     for row in rows:
         if isinstance(to, int) and not row.first_offset <= to <= row.next_offset:
             raise Failure(

@@ -64,7 +64,9 @@ async def plan_undo(cluster: Cluster, group: str, *, accept_incomplete: bool = F
     last = next((one.event for one in reversed(resets) if one.event.operation != UNDO), None)
     if last is None:
         text = f"no reset of the queues of group {group} is recorded that this account may see"
-        raise Failure("; ".join([text, *_describe_gaps(brokers)]), SHOW_CHANGES)
+        gaps = _describe_gaps(brokers)
+        kind = SafetyRefusal if gaps else Failure  # The reset may be among the missing events.
+        raise kind("; ".join([text, *gaps]), SHOW_CHANGES)
     sender = one_line(TimelineRow(last, {}).describe_sender())
     what = f"the reset of {when_text(last.at_ms)} by {sender}"
     targets = _find_targets(resets, last)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.errors import ClientError
+from broker_trio.ops.actions.consent import refusing_without_master
 from broker_trio.ops.connection.advice import failure_after, next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
@@ -37,7 +38,8 @@ async def cancel_timers(
     except ClientError as error:
         if count:
             raise failure_after(error, target, f"cancelled so far: {count}") from error
-        raise
+        with refusing_without_master():
+            raise
     if missing:
         text = one_line(f"topic {topic} has no pending timer {', '.join(missing)}")
         raise Failure(text, next_command(f"broker-trio timer list {shlex.quote(topic)}", target))

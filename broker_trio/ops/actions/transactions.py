@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgspec
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.actions.consent import refusing_without_master
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
@@ -58,7 +59,8 @@ async def _find_decidable(
     ]
     if not found:
         # It may be at a broker that did not respond, or has no master.
-        asked.raise_first_error()
+        with refusing_without_master():
+            asked.raise_first_error()
         raise Failure(
             f"{message_id!r} is not among the undecided transactions; it may be decided already",
             next_command("broker-trio transaction list", target),
