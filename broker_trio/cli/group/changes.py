@@ -14,7 +14,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.group import FILTER_WAIT, FILTER_WAIT_MAX_S
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.settings.declared_entries import RETRIES
-from broker_trio.ops.actions.attributes import compare_attributes, read_wanted, sign_wanted
+from broker_trio.ops.actions.attributes import Wanted, compare_attributes, read_wanted, sign_wanted
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.actions.groups import delete_unused
 from broker_trio.ops.connection.run import ClusterTarget, run, wait_for_local_cluster
@@ -40,6 +40,20 @@ filter_wait_option = click.option(
     help="While members differ, a queue waits this long before a message that only another member "
     "selects, which keeps the order. With 0 later messages overtake it. Default: 10m.",
 )
+attributes_option = click.option(
+    "--attributes",
+    default="",
+    help="Attributes to set and remove: priority.factor=50,-other, or a JSON object in which null "
+    "removes.",
+)
+
+
+def read_attributes(text: str) -> Wanted:
+    """Read `--attributes`. A mistake is a usage error."""
+    try:
+        return read_wanted("group", text)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--attributes") from None
 
 
 def plan_filter_wait(seconds: int | None) -> dict[str, str]:
@@ -66,6 +80,7 @@ def plan_filter_wait(seconds: int | None) -> dict[str, str]:
 )
 @lite_mode_option
 @filter_wait_option
+@attributes_option
 @cluster_command
 def create(
     *,
@@ -77,6 +92,7 @@ def create(
     lite_parent: str | None,
     lite_mode: "LiteMode | None",
     filter_wait: int | None,
+    attributes: str,
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
@@ -96,12 +112,12 @@ def create(
         **({"retry_max_times": retries} if was_typed("retries") else {}),
         **({"consume_message_orderly": True} if ordered else {}),
     }
+    signed = sign_wanted(read_attributes(attributes)) | plan_filter_wait(filter_wait)
 
     async def work(known: Cluster) -> "dict[str, SubscriptionGroupConfig]":
         if lite_parent is None:
-            attributes = plan_filter_wait(filter_wait)
             return await known.admin.groups.create(
-                name, changes, cluster, broker, attributes=attributes
+                name, changes, cluster, broker, attributes=signed
             )
         return await known.admin.lite.create_group(
             name,
@@ -111,6 +127,7 @@ def create(
             ordered=ordered or None,
             cluster=cluster,
             broker=broker,
+            attributes=signed,
         )
 
     wait_for_local_cluster(target)
@@ -143,12 +160,7 @@ def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
 @click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")
 @lite_mode_option
 @filter_wait_option
-@click.option(
-    "--attributes",
-    default="",
-    help="Attributes to set and remove: priority.factor=50,-other, or a JSON object in which null "
-    "removes.",
-)
+@attributes_option
 @deleting_command
 def change(
     *,
@@ -201,10 +213,7 @@ def plan_attributes(
     target: ClusterTarget, name: str, text: str
 ) -> tuple[dict[str, str], dict[str, Any]]:
     """Read `--attributes`. Returns them with their signs, and what they change as JSON."""
-    try:
-        wanted = read_wanted("group", text)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--attributes") from None
+    wanted = read_attributes(text)
     present = run(target, lambda known: known.admin.groups.configs(name))
     return sign_wanted(wanted), {"attribute_changes": compare_attributes(present, wanted)}
 

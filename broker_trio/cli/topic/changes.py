@@ -16,6 +16,7 @@ from broker_trio.model.message import pending_text
 from broker_trio.model.settings.declared_entries import QUEUES
 from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.attributes import (
+    check_names,
     compare_topic,
     format_wanted,
     is_apaches_form,
@@ -187,9 +188,10 @@ def change(
 
 def plan_attributes(target: ClusterTarget, name: str, text: str) -> tuple[str, dict[str, Any]]:
     """Read `--attributes`. Returns them as `+a=b,-c`, and what they change as JSON."""
-    if is_apaches_form(text):
-        return text, {}
     try:
+        if is_apaches_form(text):
+            check_names("topic", text)
+            return text, {}
         wanted = read_wanted("topic", text)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--attributes") from None

@@ -50,7 +50,7 @@ GROUP_VALUES: Final[dict[str, Values]] = {
     lite.LITE_SUB_WILDCARD: BOOLEANS,
     lite.LITE_RESET_EXCLUSIVE: BOOLEANS,
     lite.LITE_RESET_UNSUBSCRIBE: BOOLEANS,
-    lite.LITE_CLIENT_QUOTA: range(-1, 2**31),
+    lite.LITE_CLIENT_QUOTA: range(-1, lite.LITE_SET_NAMES_MAX + 1),
     lite.LITE_CLIENT_EVENTS_MAX: range(10, 2**31),
 }
 

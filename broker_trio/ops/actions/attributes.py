@@ -1,7 +1,8 @@
 """Reads the option `--attributes` of a change, and compares it with what the brokers have.
 
 `message.type=FIFO` and a JSON object are read as an inventory's `attributes:` are. Apache's form,
-in which every name has a sign, goes to a topic's brokers as it is written.
+in which every name has a sign, goes to a topic's brokers as it is written, since Apache's
+brokers take more values than ours.
 """
 
 import json
@@ -51,6 +52,12 @@ def _add_signs(text: str) -> str:
         piece if piece.strip()[:1] in {"", "+", "-"} else f"+{piece.strip()}"
         for piece in text.split(",")
     )
+
+
+def check_names(kind: Kind, text: str) -> None:
+    """Raise `ValueError` if a name is mistyped, whatever its value is."""
+    for name in _parse_text(text):
+        read_attribute(kind, name, None)
 
 
 def read_wanted(kind: Kind, text: str) -> Wanted:

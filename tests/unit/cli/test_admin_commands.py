@@ -41,7 +41,7 @@ def test_a_topic_is_made_with_attributes(cluster: Live, name: str) -> None:
     cluster.run("topic", "create", name, "--attributes", "+message.type=FIFO")
     (found,) = cluster.json("topic", "change", name, "--queues", "2")["brokers"]
     assert found["attributes"] == {"message.type": "FIFO"}
-    refused = cluster.run("topic", "create", name, "--attributes", "+colour=red", code=1)
+    refused = cluster.run("topic", "create", name, "--attributes", "+colour=red", code=2)
     assert "message.type" in refused.stderr
 
 

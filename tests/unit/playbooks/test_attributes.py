@@ -189,6 +189,18 @@ def test_group_takes_attributes_with_signs(cluster: Live) -> None:
         cluster.run("group", "change", "signed", "--attributes", text, code=2)
 
 
+def test_group_is_created_with_attributes(cluster: Live) -> None:
+    cluster.run("group", "create", "eager", "--attributes", "priority.factor=50")
+    assert read_stored(cluster, GROUPS, "eager") == [{"priority.factor": "50"}] * 2
+    cluster.run("topic", "create", "rooms", "--lite")
+    words = ("group", "create", "guests", "--lite-parent", "rooms", "--attributes")
+    refused = cluster.run(*words, "lite.sub.client.quota=20001", code=2)
+    assert "is not a number from -1 to 20000" in refused.stderr
+    cluster.run(*words, "lite.sub.client.quota=20000")
+    wanted = {"lite.bind.topic": "rooms", "lite.sub.client.quota": "20000"}
+    assert read_stored(cluster, GROUPS, "guests") == [wanted] * 2
+
+
 def test_commands_read_attributes_without_signs_as_the_inventory_does(cluster: Live) -> None:
     cluster.run("topic", "create", "bare", "--attributes", "message.type=fifo")
     assert read_stored(cluster, "topics", "bare") == [{"message.type": "FIFO"}] * 2

@@ -4,6 +4,7 @@
 says which member gets a lite topic: it is shared, exclusive or wildcard.
 """
 
+from collections.abc import Mapping
 from functools import partial
 from shlex import quote
 from typing import Final, NamedTuple, final
@@ -100,11 +101,13 @@ class LiteAdmin:
         ordered: bool | None = None,
         cluster: str = "",
         broker: str = "",
+        attributes: Mapping[str, str] = {},
     ) -> dict[str, SubscriptionGroupConfig]:
         """Create a group that consumes the lite topics of `parent`, or change its settings.
 
         A new one is `ordered`, because only then do Java's and Node's listeners get a batch in
-        order. Raises the errors of `check_binding` and `Groups.create`.
+        order. `attributes` is as for `Groups.create`. Raises its errors, and those of
+        `check_binding`.
         """
         # `present` is None for a group that is new or not yet bound to this parent.
         present = await self.check_binding(group, parent)
@@ -113,14 +116,14 @@ class LiteAdmin:
         changes: dict[str, int | bool] = {"consume_message_orderly": ordered}
         if retries is not None:
             changes["retry_max_times"] = retries
-        attributes = {f"+{lite.LITE_BIND_TOPIC}": parent}
+        signed = {**attributes, f"+{lite.LITE_BIND_TOPIC}": parent}
         # The group exists and keeps its mode. The mode is sent all the same, so that a broker which
         # lacks the group creates it like the others.
         if mode is None and present is not None:
             mode = lite.lite_mode(present)
         if mode is not None:
-            attributes |= _mode_attributes(mode)
-        return await self._groups.create(group, changes, cluster, broker, attributes=attributes)
+            signed |= _mode_attributes(mode)
+        return await self._groups.create(group, changes, cluster, broker, attributes=signed)
 
     async def plan_mode(self, group: str, mode: lite.LiteMode) -> dict[str, str]:
         """Return the `attributes` for `groups.change` that give a lite group this mode.
