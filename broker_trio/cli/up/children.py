@@ -78,6 +78,11 @@ class Child:
         return self.process.returncode
 
     @property
+    def has_stopped_cleanly(self) -> bool:
+        """Whether it obeyed SIGTERM. A server that is still starting may not handle it yet."""
+        return self.exit_code == 0 or (self.reported is None and self.exit_code in TERMINATED)
+
+    @property
     def memory_bytes(self) -> int:
         """Resident memory; 0 where the system does not report it."""
         try:
@@ -218,13 +223,16 @@ class Fleet:
             self._restarted(child)
 
     async def stop(self) -> bool:
-        """Stop brokers, then nameservers; returns whether all ended by themselves with code 0."""
+        """Stop brokers, then nameservers; returns whether each one that still ran ended cleanly.
+
+        One that had died before is not judged again: it waits for its restart, or has set `failed`.
+        """
         self._stopping = True
-        exit_codes: list[int] = []
+        running = [child for child in self.children if not child.ended.is_set()]
         for kind in ("broker", "nameserver"):
             group = [child.process for child in self.children if child.plan.kind == kind]
-            exit_codes += await stop_all(group, STOP_GRACE_S)
-        return not any(exit_codes)
+            await stop_all(group, STOP_GRACE_S)
+        return all(child.has_stopped_cleanly for child in running)
 
 
 def write_key(path: Path) -> None:

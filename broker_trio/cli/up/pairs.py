@@ -19,7 +19,7 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
-from broker_trio.model.pair import MASTER_STATES, DurableState, MemberStatus, state_name
+from broker_trio.model.pair import MASTER_STATES, DurableState, MemberStatus, PairState, state_name
 from broker_trio.ops.status.answer import ClusterStatus, ExpectedServer
 from broker_trio.ops.status.gather import ServerSurvey
 from broker_trio.ops.status.judge import judge_status
@@ -58,7 +58,11 @@ class ReplicaSeen(NamedTuple):
 
     @property
     def role(self) -> str:
-        return "slave" if self.broker_id else "master"
+        if not self.broker_id:
+            return "master"
+        # The slave of two replicas is in this state too, until it is in sync.
+        is_learning = self.status is not None and self.status.state is PairState.LEARNER
+        return "learner" if is_learning and self.process.others else "slave"
 
     @property
     def state(self) -> str:

@@ -297,6 +297,7 @@ def test_three_replicas_keep_two_copies_after_the_master_is_killed(tmp_path: Pat
     with running(tmp_path, "--replicas", "3", "--restart-after", "1000") as up:
         ready = up.line()
         assert [broker["id"] for broker in ready["brokers"]] == [0, 2, 3]
+        assert [broker["role"] for broker in ready["brokers"]] == ["master", "slave", "learner"]
         option = ("-n", ready["nameservers"][0])
         assert "replicated" in up.run("produce", "hello", *option, stdin="one\n").stdout
         os.kill(ready["brokers"][0]["pid"], signal.SIGKILL)
@@ -309,3 +310,5 @@ def test_three_replicas_keep_two_copies_after_the_master_is_killed(tmp_path: Pat
         assert "replicated" in up.run("produce", "hello", *option, stdin="two\n").stdout
         got = up.run("consume", "hello", *option, "--from-first")
         assert sorted(got.stdout.split()) == ["one", "two"], got.stderr
+        up.process.send_signal(signal.SIGINT)
+        assert up.process.wait(DEADLINE_S) == 0, "the killed master is not back yet"

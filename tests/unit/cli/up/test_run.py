@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from broker_trio.cli.up import run as up
-from broker_trio.cli.up.children import Child, Fleet
+from broker_trio.cli.up.children import Child, Fleet, Ready
 from broker_trio.model.errors import ConfigError
 from broker_trio.runtime.children import start_server
 from tests.unit.cli.commands import invoke
@@ -74,10 +74,25 @@ async def test_children_are_stopped_after_their_watchers_are_cancelled(tmp_path:
     sleeping = await start_server(["sleep", "60"], os.environ)
     with trio.move_on_after(0):
         await sleeping.follow(print)
-    fleet.children.append(Child(plan.brokers[0], sleeping))
+    fleet.children.append(Child(plan.brokers[0], sleeping, reported=Ready("127.0.0.1:1")))
     with trio.fail_after(10):
         assert not await fleet.stop(), "sleep does not end with 0"
     assert sleeping.returncode == -signal.SIGTERM
+
+
+@pytest.mark.parametrize("is_restarted", [False, True], ids=["waits", "starts again"])
+async def test_stop_before_a_killed_child_is_back_is_clean(
+    tmp_path: Path, is_restarted: bool
+) -> None:
+    plan = plan_of(tmp_path)
+    fleet = Fleet(plan, {}, lambda *_: None, lambda *_: None, restart_after_s=30)
+    child = Child(plan.brokers[0], await start_server(["sleep", "60"], os.environ))
+    fleet.children.append(child)
+    if not is_restarted:
+        os.kill(child.pid, signal.SIGKILL)
+        await child.process.wait()
+        child.ended.set()
+    assert await fleet.stop()
 
 
 def test_configuration_error_in_a_task_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
