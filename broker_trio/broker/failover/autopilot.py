@@ -760,6 +760,7 @@ class Autopilot:
         intent = rules.choose_action(situation)
         kind = intent.kind
         obstacle = intent.obstacle
+        has_learner = self._settings.learners_step_in and rules.has_learner_ready(situation)
         # A master without an in-sync slave would restore one next. broker/pair/lease.py does that,
         # so the rules do not name it.
         if self._machine.is_master and len(situation.state.established.members) == 1:
@@ -767,6 +768,10 @@ class Autopilot:
             kind = "restore"
             obstacle = self._against_restoring_at(self._replica.peer)
             obstacle = obstacle or f"no slave has kept up for {after_s:g} s"
+        # The rules name a replacement only once it is due, and it comes before running degraded.
+        elif kind == "degrade" and obstacle and has_learner:
+            kind = "replace"
+            obstacle = rules.against_replacing(situation)
         return FailoverStatus(
             would=kind,
             obstacle=obstacle,

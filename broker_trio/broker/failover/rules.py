@@ -169,7 +169,7 @@ def choose_action(situation: Situation) -> Intent:
         obstacle = against_announcing(situation) or f"epoch {proposed.epoch} waits for its lease"
         kind: AutomaticActionKind = "takeover" if is_failover(state) else "renew"
         return Intent(kind, "unfinished_order", obstacle)
-    if has_learner_ready(situation) and not _against_replacing(situation):
+    if has_learner_ready(situation) and not against_replacing(situation):
         return Intent("replace", "slave_replaced", "")
     obstacle = (
         against_degrading(situation)
@@ -637,7 +637,7 @@ def _is_swap_due(situation: Situation) -> bool:
     return situation.better_learner_s >= wait_s
 
 
-def _against_replacing(situation: Situation) -> str:
+def against_replacing(situation: Situation) -> str:
     """T13: require what a degrade does, but neither a waiting send nor `alone`."""
     established = situation.state.established
     if len(established.members) == 1 or established.min == 1:

@@ -39,7 +39,9 @@ def test_pair_status_shows_a_learner_as_no_fault_and_the_last_replica_as_automat
     async def script(run):
         await trio.sleep(5)
         view = await run.base.operator.poll()
-        assert "  pair/3 is the learner, and takes" in "\n".join(failover_lines(view, ""))
+        shown = "\n".join(failover_lines(view, ""))
+        assert "pair/1 would replace its slave with a learner, but the slave acknowledges" in shown
+        assert "  pair/3 is the learner, and takes" in shown
         assert len({_row(*replica)[3] for replica in view.replicas.items()}) == 1, "one epoch"
         await run.kill(SLAVE)
         await members_are(run, MASTER, LEARNER)

@@ -28,7 +28,9 @@ def _find_active_failover(view: PairView, replica: MemberStatus) -> FailoverStat
 def drops_its_slave(view: PairView, master: MemberStatus) -> bool:
     """Return whether a master will go on without its missing slave, at the next send or sooner."""
     failover = _find_active_failover(view, master)
-    return failover is not None and (failover.may_degrade or failover.would == "replace")
+    if failover is None:
+        return False
+    return failover.may_degrade or (failover.would == "replace" and not failover.obstacle)
 
 
 def takes_over(view: PairView, slave: MemberStatus) -> bool:
