@@ -24,6 +24,7 @@ NO_SLAVE if no slave is in sync, and SLAVE_LATE if the slave's ack came too late
 lost the right to confirm.
 """
 
+import shlex
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -163,11 +164,16 @@ class Acks:
         followers: Followers,
         clock: Clock,
         *,
+        name: str,
         slave_timeout_s: float,
         flush_timeout_s: float,
         forwards_sends: bool = False,
     ) -> None:
-        """With `forwards_sends`, a send that this replica may not write raises `MustForward`."""
+        """`name` is this replica's NAME/ID.
+
+        With `forwards_sends`, a send that this replica may not write raises `MustForward`.
+        """
+        self._name = name
         self._store = store
         self._role = role
         self._followers = followers
@@ -231,7 +237,7 @@ class Acks:
         return (
             "SLAVE_NOT_AVAILABLE: two copies are needed and no slave has been in sync for "
             f"{missing_s:.1f} s ({what}); repair it, or let this master run degraded: broker-trio "
-            "degrade NAME/ID"
+            f"degrade {shlex.quote(self._name)}"
         )
 
     # -- waiting ----------------------------------------------------------------------------------

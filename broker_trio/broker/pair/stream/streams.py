@@ -34,6 +34,7 @@ from broker_trio.broker.pair.stream.releases import PeerReleases
 from broker_trio.broker.pair.stream.slave import UNHEARD, Slave
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.tables.saving import ChangeSaver
+from broker_trio.model.names import replica_name
 from broker_trio.model.pair import ReplicationLag
 from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.tls.network import TlsNetwork
@@ -100,6 +101,7 @@ class Replication:
             role,
             self.followers,
             clock,
+            name=replica_name(who.broker_name, who.replica_id),
             slave_timeout_s=streaming.slave_timeout_s,
             flush_timeout_s=flush_timeout_s,
             forwards_sends=forwards_sends,

@@ -25,7 +25,14 @@ class Master:
         self.log = SimpleNamespace(max_offset=inherited)
         self.results, self.pipeline = [], Mock()
         self.acks = Acks(
-            self, role, role.followers, role.clock, slave_timeout_s=3, flush_timeout_s=5, **options
+            self,
+            role,
+            role.followers,
+            role.clock,
+            name="broker-a/1",
+            slave_timeout_s=3,
+            flush_timeout_s=5,
+            **options,
         )
         self.acks.attach(self.pipeline)
         self.acks.role_changed()

@@ -83,7 +83,7 @@ class Rig:
             self.role, fsynced=store.is_sync, slave_timeout_s=SLAVE_S, gap_bytes_max=1 << 20
         )
         self.acks = Acks(
-            store, self.role, self.followers, clock, slave_timeout_s=SLAVE_S,
+            store, self.role, self.followers, clock, name="broker-a/1", slave_timeout_s=SLAVE_S,
             flush_timeout_s=FLUSH_S,
         )  # fmt: skip
         self.follower = Follower(THEIRS, 2, "b:1", self.role.epoch, clock.monotonic())

@@ -30,6 +30,7 @@ async def test_send_without_a_second_copy_gets_an_error(
             role,
             role.followers,
             role.clock,
+            name="broker-a/1",
             slave_timeout_s=after_s,
             flush_timeout_s=9,
         )

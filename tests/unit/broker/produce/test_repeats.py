@@ -69,6 +69,7 @@ class Rig:
             self.role,
             self.role.followers,
             self.role.clock,
+            name="broker-a/1",
             slave_timeout_s=TIMEOUT_S,
             flush_timeout_s=TIMEOUT_S,
         )

@@ -184,7 +184,9 @@ class Time:
 def rig(role=None):
     role, store, time = role or Pair(), Copy(), Time()
     table = followers(role)
-    acks = Acks(store, role, table, time, slave_timeout_s=3.0, flush_timeout_s=5.0)
+    acks = Acks(
+        store, role, table, time, name="broker-a/1", slave_timeout_s=3.0, flush_timeout_s=5.0
+    )
     acks.attach(NoClients())
     acks.role_changed()
     return acks, store, table, time, role
@@ -264,7 +266,7 @@ def test_no_append_without_a_slave_for_too_long():
     acks, _, _, time, _ = rig()
     acks.check(1, 1)
     time.now += 3.1
-    with pytest.raises(Refused, match=r"3.1 s .none is attached.*broker-trio degrade"):
+    with pytest.raises(Refused, match=r"3.1 s .none is attached.*broker-trio degrade broker-a/1$"):
         acks.check(1, 3)
     assert acks.refused_no_slave == 3
 
