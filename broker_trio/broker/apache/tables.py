@@ -224,6 +224,8 @@ class MasterTables:
         delete = topics.table.keys() - put.keys() - topics.system
         if changed or delete or topics.data_version != table.data_version:
             topics.adopt(table.data_version, changed, sorted(delete))
+        if delete and self._tables.stats is not None:
+            self._tables.stats.forget_topics(delete)
 
     def _groups(self, body: bytes) -> None:
         table = decode_groups_file(body)
@@ -236,6 +238,8 @@ class MasterTables:
         self._ignored_of_groups = find_ignored(groups=put.values())
         delete = sorted(groups.table.keys() - put.keys())
         groups.adopt(table.data_version, list(put.values()), delete, dict(table.forbidden_table))
+        if delete and self._tables.stats is not None:
+            self._tables.stats.forget_groups(set(delete))
 
     def _offsets(self, body: bytes) -> None:
         """Replace our consumer offsets by the master's, except for the keys in `_own`.

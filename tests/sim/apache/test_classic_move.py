@@ -105,6 +105,22 @@ async def test_deleted_topics_stay_deleted_after_promotion(world: World, *, is_l
     assert move.parts("b").topics.get("gone") is None
 
 
+@simulated(1)
+async def test_slave_forgets_the_counters_of_deleted_topics_and_groups(world: World) -> None:
+    move = Move(world)
+    await move.up("ns0", "a", "b")
+    await move.fill("gone", 1)
+    move.parts("a").groups.put(SubscriptionGroupConfig("left"))
+    await trio.sleep(4)
+    stats = move.parts("b").stats
+    stats.topic("gone")
+    stats.group_topic("left", "kept")
+    move.delete("gone")
+    move.parts("a").groups.delete("left")
+    await trio.sleep(4)
+    assert ("gone" in stats.topics, "kept@left" in stats.groups) == (False, False)
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_slave_that_crashes_during_deletions_has_the_masters_queues(seed: int) -> None:
     async def main(world: World) -> None:
