@@ -24,6 +24,6 @@
       run_once: true
       when: not ansible_check_mode
 
-    - name: Restart the jobs beside the brokers, which read the list only when they start
+    - name: Restart the jobs beside the brokers, whose settings file the steps have changed
       ansible.builtin.include_role: {name: broker_trio.cluster.broker, tasks_from: broker_jobs.yml}
       when: "'brokers' in group_names and hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname) | length > 0"

@@ -281,10 +281,11 @@ def _has_new_peer(change: PairChange) -> bool:
 
 def _require_live_lists(survey: HostSurvey, server: DeployedServer) -> Iterator[str]:
     if server.in_force is None:
+        cause = f" ({server.report_error})" if server.report_error else ""
         yield (
-            f"{server.title} does not report its lists of nameservers and peers, so it cannot take "
-            "new ones. If it runs 0.13.0, upgrade first, or change the hosts with the playbooks of "
-            "0.13.0"
+            f"{server.title} does not report its lists of nameservers and peers{cause}, so it "
+            "cannot take new ones. If it runs 0.13.0, upgrade first, or change the hosts with the "
+            "playbooks of 0.13.0"
         )
     (wanted,) = (one for one in survey.wanted if one.key == server.key)
     if wanted.release != server.release:

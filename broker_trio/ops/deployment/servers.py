@@ -60,14 +60,15 @@ class InForce(msgspec.Struct, frozen=True, kw_only=True):
 class DeployedServer(Server, frozen=True, kw_only=True):
     """A server that has a settings file on its host. `files` and `release` are those of its start.
 
-    `in_force` is None unless it has reported, which 0.13.0 cannot. `has_newer_file`: its settings
-    file has changed since its start.
+    `in_force` is None unless it has reported, which 0.13.0 cannot. `report_error` says why a
+    running server has not. `has_newer_file`: its settings file has changed since its start.
     """
 
     is_running: bool = False
     is_enabled: bool = False
     has_newer_file: bool = False
     in_force: InForce | None = None
+    report_error: str = ""
 
     @property
     def is_paired(self) -> bool:
