@@ -98,11 +98,11 @@
       run_once: true
       tags: [always]
 
-    - name: Fail if Grafana could not be installed
+    - name: Fail if Grafana or the bucket does not work
       ansible.builtin.fail:
-        msg: "Grafana is not installed on {{ without_grafana | join(', ') }}. This run has done all its other work"
+        msg: "{{ failed_parts | join('; ') }}. This run has done all its other work"
       vars:
-        without_grafana: "{{ hostvars | broker_trio.cluster.monitors_without_grafana(groups) }}"
-      when: without_grafana | length > 0 and not ansible_check_mode
+        failed_parts: "{{ hostvars | broker_trio.cluster.deployment_failures(groups) }}"
+      when: failed_parts | length > 0 and not ansible_check_mode
       run_once: true
       tags: [always]

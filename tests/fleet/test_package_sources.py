@@ -60,12 +60,12 @@ def test_patch_renews_a_replaced_key(watched: Watched, tmp_path: Path) -> None:
 
 
 def test_grafana_without_its_plugin_is_reported(watched: Watched) -> None:
-    def play() -> str:
-        return watched.play("site", "--limit", "monitor1,ns1").output.rpartition("PLAY RECAP")[2]
-
-    assert "health check" not in play()
+    watched.play("site", "--limit", "monitor1,ns1")
     watched.shell("monitor1", "touch /var/lib/grafana/without-prometheus-plugin")
-    assert "on monitor1 failed its health check: Plugin not registered" in " ".join(play().split())
+    play = watched.play("site", "--limit", "monitor1,ns1", good=False)
+    assert play.code == 2
+    summary = " ".join(play.output.rpartition("PLAY RECAP")[2].split())
+    assert "on monitor1 failed its health check: Plugin not registered" in summary
 
 
 def test_needrestart_leaves_our_units_alone(watched: Watched) -> None:

@@ -191,7 +191,7 @@ FILTERS = (
     status.status_report,
     status.work_obstacles,
     summary.deployment_summary,
-    summary.monitors_without_grafana,
+    summary.deployment_failures,
     systems.bundle_options,
     systems.extension_options,
     systems.missing_packages,

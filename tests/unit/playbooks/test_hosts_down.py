@@ -71,14 +71,24 @@ def test_deployment_that_left_a_host_out_fails_at_its_end() -> None:
     assert not task.evaluate("when", {"groups": groups})
 
 
-def test_deployment_that_could_not_install_grafana_fails_at_its_end() -> None:
-    task = find_task("site.yml", "Fail if Grafana could not be installed", "msg")
-    hostvars: dict[str, Any] = {"m1": {}, "m2": {"grafana_error": "no repository"}}
-    given = {"hostvars": hostvars, "groups": {"monitors": ["m1", "m2"]}}
+@pytest.mark.parametrize(
+    ("host", "facts", "problem"),
+    [
+        ("m1", {"grafana_error": "no repository"}, "Grafana is not installed on m1"),
+        ("m1", {"grafana_source_error": "no plugin"}, "on m1 failed its health check: no plugin"),
+        ("a0", {"broker_bucket_checked": {"rc": 4, "stderr": "error: no"}}, "its check on a0: no"),
+    ],
+)
+def test_deployment_with_a_failed_part_fails_at_its_end(
+    host: str, facts: dict[str, Any], problem: str
+) -> None:
+    task = find_task("site.yml", "Fail if Grafana or the bucket does not work", "msg")
+    hostvars = {"m1": {"grafana_source_error": ""}, "a0": {"broker_bucket_checked": {"rc": 0}}}
+    given = {"hostvars": hostvars, "groups": {"monitors": ["m1"], "brokers": ["a0"]}}
+    assert not task.evaluate("when", given)
+    given["hostvars"] = hostvars | {host: facts}
     assert task.evaluate("when", given)
-    assert task.evaluate("msg", given).startswith("Grafana is not installed on m2.")
-    assert not task.evaluate("when", given | {"groups": {"monitors": ["m1"]}})
-    assert not task.evaluate("when", given | {"groups": {}})
+    assert problem in task.evaluate("msg", given)
 
 
 def test_change_of_a_mode_is_refused_while_a_host_is_down() -> None:

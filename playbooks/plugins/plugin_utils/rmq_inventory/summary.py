@@ -66,9 +66,9 @@ def deployment_summary(hostvars: HostVars, groups: Groups, release: str) -> list
     return lines
 
 
-def monitors_without_grafana(hostvars: HostVars, groups: Groups) -> list[str]:
-    """The monitors on which this run should have installed Grafana, and could not."""
-    return [host for host in groups.get("monitors", []) if hostvars[host].get("grafana_error")]
+def deployment_failures(hostvars: HostVars, groups: Groups) -> list[str]:
+    """What has failed without stopping this run, such as the check of the bucket."""
+    return [problem for problem, _ in _list_failures(hostvars, groups)]
 
 
 def _list_paused_groups(hostvars: HostVars, groups: Groups) -> Iterator[str]:

@@ -87,6 +87,11 @@ def test_topic_waits_for_its_pair_instead_of_going_to_the_next_best(cluster: Liv
     assert "weekly" not in cluster.json("topic", "list")["topics"]
 
 
+def test_absent_pair_fails_the_task_unless_its_host_is_known_to_be_down(cluster: Live) -> None:
+    brokers = [{"name": "away", "hours": 168}]
+    assert "away was left out" in apply(cluster, "weekly", retention="7d", brokers=brokers)["msg"]
+
+
 def test_pair_is_not_empty_before_a_retention_has_passed(cluster: Live) -> None:
     cluster.run("topic", "create", "ledger", "--retention", "100d")
     cluster.do(lambda it: it.send("ledger", b"x", broker="broker-c"))
