@@ -127,7 +127,9 @@ class Query:
 
     def max_offset(self, _request: Request, header: GetMaxOffsetRequestHeader) -> Response:
         """GET_MAX_OFFSET (30): the offset that the queue's next message gets."""
-        offset = self._store.queues.max_offset(header.topic, header.queue_id)
+        queues = self._store.queues
+        find_end = queues.max_offset if header.committed else queues.appended_end
+        offset = find_end(header.topic, header.queue_id)
         return Response(ext=to_ext(GetMaxOffsetResponseHeader(offset=offset)))
 
     def min_offset(self, _request: Request, header: GetMinOffsetRequestHeader) -> Response:

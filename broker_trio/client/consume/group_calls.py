@@ -171,9 +171,11 @@ class GroupCalls:
         """The queue's first offset, and the one that its next message will get."""
         return await self.begin(address, queue), await self.end(address, queue)
 
-    async def end(self, address: str, queue: MessageQueue) -> int:
-        """The offset that the queue's next message will get."""
-        header = GetMaxOffsetRequestHeader(topic=queue.topic, queue_id=queue.queue_id)
+    async def end(self, address: str, queue: MessageQueue, *, committed: bool = True) -> int:
+        """The offset after the queue's last message. With `committed`, only readable ones count."""
+        header = GetMaxOffsetRequestHeader(
+            topic=queue.topic, queue_id=queue.queue_id, committed=committed
+        )
         response = await self._calls.ask(address, RequestCode.GET_MAX_OFFSET, header)
         return answered(response, GetMaxOffsetResponseHeader).offset
 

@@ -67,6 +67,10 @@ class QueueSource(Protocol):
         """The first offset, and the next one to be written."""
         ...
 
+    async def stored_end(self, broker: str, queue: int) -> int:
+        """The queue's end at the master, with the messages that cannot be read yet."""
+        ...
+
     async def pull(self, broker: str, queue: int, offset: int, count: int) -> PulledBatch:
         """Read messages of one queue.
 
@@ -158,6 +162,7 @@ class _Queue:
         self._queue = queue
         self._low = self._high = self._at = 0
         self._found = self._foreign = self._damaged = self._seen = self._idle = 0
+        self._stored_end: int | None = None
         self._problem = "its broker does not respond"
         self.is_complete = False
 
@@ -174,10 +179,7 @@ class _Queue:
                 if begun:
                     helped = await self._pull()
                 else:
-                    self._low, self._high = await self._source.bounds(self._broker, self._queue)
-                    self._at = self._low
-                    self._progress.expected += self._high - self._low
-                    begun = helped = True
+                    begun = helped = await self._begin()
             except AccessRefused as error:  # The account is refused, which no retry would change.
                 self._problem = str(error)
                 self._progress.refusal = error
@@ -189,6 +191,24 @@ class _Queue:
             if helped:
                 patience.deadline = trio.current_time() + patience_s
         self.is_complete = True
+
+    async def _begin(self) -> bool:
+        """Take the queue's bounds, unless they lack messages that the master has.
+
+        A new master hides the last messages of its predecessor until a second replica has them.
+        They may be acknowledged, and would count as lost.
+        """
+        if self._stored_end is None:
+            self._stored_end = await self._source.stored_end(self._broker, self._queue)
+        low, high = await self._source.bounds(self._broker, self._queue)
+        if high < self._stored_end:
+            self._problem = f"it ends at {self._stored_end}, but can be read only up to {high}"
+            await trio.sleep(PAUSE_S)
+            return False
+        self._low = self._at = low
+        self._high = high
+        self._progress.expected += high - low
+        return True
 
     async def _pull(self) -> bool:
         """Pull once, and return whether the reading has advanced.

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.connect import Client
+from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.consume.pull import Puller
 from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument, NotDurable
 from broker_trio.client.options import OptionNames
@@ -152,6 +153,7 @@ class LedgerTopicSource:
     """A topic's queues as `ledger read` wants them, by the client's pull API."""
 
     def __init__(self, mq: Client, topic: str) -> None:
+        self._session = mq.session
         self._puller = Puller(mq.session, LEDGER_GROUP)
         self._topic = topic
 
@@ -161,6 +163,16 @@ class LedgerTopicSource:
 
     async def bounds(self, broker: str, queue: int) -> tuple[int, int]:
         return await self._puller.bounds(MessageQueue(self._topic, broker, queue))
+
+    async def stored_end(self, broker: str, queue: int) -> int:
+        calls = GroupCalls(self._session.calls, LEDGER_GROUP)
+        wanted = MessageQueue(self._topic, broker, queue)
+        try:
+            master = await self._session.broker_address(broker)
+            return await calls.end(master, wanted, committed=False)
+        except ClientError:
+            self._session.routes.suspect()  # The master may have changed.
+            raise
 
     async def pull(self, broker: str, queue: int, offset: int, count: int) -> PulledBatch:
         wanted = MessageQueue(self._topic, broker, queue)

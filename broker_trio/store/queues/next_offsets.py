@@ -30,6 +30,11 @@ class NextOffsets:
             offset = queues[queue_id] = self._table.max_offset(topic, queue_id)
         return offset
 
+    def appended_end(self, topic: str, queue_id: int) -> int:
+        """As `next_offset`, but adds no entry, so that a request may name any queue."""
+        assigned = self.topics.get(topic, {}).get(queue_id, 0)
+        return max(assigned, self._table.max_offset(topic, queue_id))
+
     def advance(self, topic: str, queue_id: int, count: int) -> None:
         """Move a queue's next offset. `count` messages were appended from `next_offset` on."""
         self.topics[topic][queue_id] += count

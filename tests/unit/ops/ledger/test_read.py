@@ -29,6 +29,7 @@ class Queues:
         self.high = {queue: len(found) for queue, found in self.stored.items()}
         self.undecodable: set[tuple[int, int]] = set()
         self.silent_until = 0.0
+        self.hidden_until = 0.0
         self.stuck: set[tuple[int, int]] = set()
         self.pulls = 0
 
@@ -37,7 +38,12 @@ class Queues:
 
     async def bounds(self, broker: str, queue: int) -> tuple[int, int]:
         await self._respond()
-        return self.low[queue], self.high[queue]
+        is_hidden = trio.current_time() < self.hidden_until
+        return self.low[queue], self.low[queue] if is_hidden else self.high[queue]
+
+    async def stored_end(self, broker: str, queue: int) -> int:
+        await self._respond()
+        return self.high[queue]
 
     async def pull(self, broker: str, queue: int, offset: int, count: int) -> PulledBatch:
         await self._respond()
@@ -102,6 +108,16 @@ async def test_messages_that_come_later_are_not_waited_for(autojump_clock: MockC
     queues = Queues(40)
     queues.high[0] = 10
     assert len((await read(queues)).found) == 10
+
+
+@pytest.mark.parametrize(("hidden_s", "count"), [(2, 5), (60, 0)])
+async def test_queue_is_complete_only_with_the_messages_that_a_new_master_hides(
+    autojump_clock: MockClock, hidden_s: int, count: int
+) -> None:
+    queues = Queues(5)
+    queues.hidden_until = trio.current_time() + hidden_s
+    found = await read(queues)
+    assert (len(found.found), found.queues["broker-a", 0].complete) == (count, bool(count))
 
 
 async def test_a_queue_that_begins_late_is_read_from_there(autojump_clock: MockClock) -> None:
