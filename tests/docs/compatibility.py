@@ -170,6 +170,11 @@ CHOICES: Final = (
         "it [gets the first copy's receipt](operating/promises.md#a-repeat-is-stored-once)",
     ),
     (
+        "a group selects a tag again, whose messages it has passed",
+        "those messages stay skipped",
+        "the pull gets 21 with the offset of the first one, so that the consumer goes back to them",
+    ),
+    (
         "a recall names no pending timer",
         "it succeeds",
         "604, so that success always means no delivery",
