@@ -87,6 +87,15 @@ class _CallToPeer:
 class Connection:
     """An accepted connection. Handlers see it as their `Session`."""
 
+    # Python looks up the attributes of an object more slowly if it has over 30 and no slots.
+    __slots__ = (
+        "__weakref__", "_calls", "_delayed", "_dispatcher", "_inbox", "_is_handling_frames",
+        "_last_opaque", "_limits", "_may_read", "_now", "_nursery", "_outbox", "_parked",
+        "_relieve", "_send_nowait", "_sending", "_stats", "_stream", "_tasks", "buffered", "closed",
+        "frame_began", "host", "id", "intake", "is_balanced", "is_tls", "last_active", "opened",
+        "outgoing", "peer_address", "scope", "send_began", "share", "unsent", "user",
+    )  # fmt: skip
+
     def __init__(
         self,
         session_id: int,
@@ -114,7 +123,7 @@ class Connection:
         self._stats = stats
         self._relieve = relieve
         self._nursery: trio.Nursery | None = None
-        self._closed = False  # No further response is sent.
+        self.closed = False  # No further response is sent.
 
         # The server checks its deadlines and limits by these.
         self._now = trio.lowlevel.current_clock().current_time  # `trio.current_time` is slower.
@@ -133,16 +142,11 @@ class Connection:
         self._delayed = 0
 
         self._outbox: list[bytes] = []
-        self._outbox_bytes = 0
-        self._is_sending = False  # A task waits for the peer to accept responses.
+        self._sending = 0  # The bytes for which a task waits until the peer accepts them.
         self._may_read = trio.Event()
 
         self._calls: dict[int, _CallToPeer] = {}  # The key is the opaque.
         self._last_opaque = 0
-
-    @property
-    def closed(self) -> bool:
-        return self._closed
 
     @property
     def parked_full(self) -> bool:
@@ -195,9 +199,8 @@ class Connection:
         self.buffered = 0
 
     def _stop_responding(self) -> None:
-        self._closed = True
+        self.closed = True
         self._outbox = []
-        self._outbox_bytes = 0
         self._stats.outbound_bytes -= self.unsent
         self._stats.parked -= self._parked
         self.unsent = 0
@@ -240,7 +243,7 @@ class Connection:
             inbox.is_reading_paused = True
             return False
         self._stats.bytes_in += len(data)
-        self.intake.add(data, self._now())
+        inbox.add(data, self._now())
         self._dispatcher.scheduler.wake(self, inbox.size)
         if inbox.size > QUEUED_BYTES_MIN and self._is_inbox_full():
             inbox.is_reading_paused = True
@@ -252,13 +255,13 @@ class Connection:
         queued = self._stats.queued_bytes
         if queued > QUEUED_BYTES_MAX or queued - self._inbox.size > OTHERS_BYTES_MAX:
             return self._inbox.size > QUEUED_BYTES_MIN
-        if self.intake.is_read_far_ahead and not self._is_blocked():
+        if self.intake.is_read_far_ahead and not (self._sending and self._has_more_to_send()):
             return False
         return self._inbox.size > self._limits.read_bytes
 
-    def _is_blocked(self) -> bool:
-        """Return whether earlier responses must leave before further requests are handled."""
-        return self._is_sending and (bool(self._outbox) or self.is_outbox_full())
+    def _has_more_to_send(self) -> bool:
+        """Return whether responses pile up behind `_sending`, so that requests must wait."""
+        return bool(self._outbox) or self.is_outbox_full()
 
     def is_outbox_full(self) -> bool:
         """Return whether a turn must end, so that its responses can leave."""
@@ -268,10 +271,11 @@ class Connection:
 
     def take_turn(self, work_max: float, now: float, *, may_send: bool) -> TurnEnd:
         """Handle waiting requests until their work reaches `work_max`; the scheduler calls this."""
-        if not self._inbox.has_requests or self._is_blocked():
+        intake = self.intake
+        if not self._inbox.has_requests or (self._sending and self._has_more_to_send()):
             return DRAINED  # `_resume` asks for the next turn.
         self.last_active = now
-        if self._closed:  # The peer has left. Its remaining requests get more time with each turn.
+        if self.closed:  # The peer has left. Its remaining requests get more time with each turn.
             self.scope.deadline = now + END_S_MAX
         self.share.reads_backlog = False
         # Some refusals are being delayed, to slow this sender down. Each send of this turn
@@ -280,17 +284,20 @@ class Connection:
             may_send = False
         elif self._delayed:
             work_max = min(work_max, DELAYED_MAX - self._delayed)
-        frames_before = self.intake.frames_seen
+        frames_before = intake.frames_seen
         self._is_handling_frames = True
         try:
-            end = self.intake.take_turn(self, work_max, now, may_send)
+            end = intake.take_turn(self, work_max, now, may_send)
         except RemoteProtocolError as error:
             self._close_after_error(error)
             end = DRAINED
         self._is_handling_frames = False
-        self._count_frames(self.intake.frames_seen - frames_before, now)
-        is_paused = self._inbox.is_reading_paused
-        if is_paused and not self.intake.is_dropped and not self._is_inbox_full():
+        self._stats.frames_in += intake.frames_seen - frames_before
+        if self.buffered or intake.frames.buffered:
+            self._count_unfinished_frame(now, is_new=intake.frames_seen > frames_before)
+        else:
+            self.frame_began = None
+        if self._inbox.is_reading_paused and not intake.is_dropped and not self._is_inbox_full():
             self._inbox.is_reading_paused = False
             self._wake_reader()
         return end
@@ -307,22 +314,18 @@ class Connection:
         await self._drain_outbox()
         self.scope.cancel()
 
-    def _count_frames(self, frame_count: int, now: float) -> None:
+    def _count_unfinished_frame(self, now: float, *, is_new: bool) -> None:
         """Update the attributes for deadlines, and the process-wide size of unfinished frames."""
         stats = self._stats
-        stats.frames_in += frame_count
         buffered = self.intake.frames.buffered
         buffered_before = self.buffered
-        if not buffered and not buffered_before:
-            self.frame_began = None
-            return
         self.buffered = buffered
         stats.buffered_bytes += buffered - buffered_before
         if not buffered:
             self.frame_began = None
         # The unfinished frame's deadline starts anew if it is a new frame, or if received bytes
         # still wait for a turn. That wait is not the peer's fault.
-        elif frame_count or self._inbox.has_requests or self.frame_began is None:
+        elif is_new or self._inbox.has_requests or self.frame_began is None:
             self.frame_began = now
         if stats.buffered_bytes > self._limits.buffered_bytes_max and buffered > buffered_before:
             self._relieve()
@@ -333,20 +336,21 @@ class Connection:
             return
         request = Request(self, command, received, self._queue_response)
         result = self._dispatcher.dispatch(request)
-        if isinstance(result, Parked):
+        if isinstance(result, Response):
+            if result.delay_s and not self.closed:
+                self._delay_response(request, result)
+            else:
+                request.respond(result)
+        elif isinstance(result, Parked):
             self._park_request(request)
-        elif not isinstance(result, Response):
-            self._start_task(request, result)
-        elif result.delay_s and not self._closed:
-            self._delay_response(request, result)
         else:
-            request.respond(result)
+            self._start_task(request, result)
 
     def _park_request(self, request: Request) -> None:
         if request.answered:  # The handler may have answered before it returned PARKED.
             return
         request.parked = True
-        if not self._closed:
+        if not self.closed:
             self._parked += 1
             self._stats.parked += 1
 
@@ -363,7 +367,7 @@ class Connection:
         """Count the sends of a stored burst that have no response yet as parked."""
         burst.sends = []  # The commit log has the bodies, so they are freed for the wait.
         burst.parked = True
-        if not self._closed:
+        if not self.closed:
             self._parked += burst.waiting
             self._stats.parked += burst.waiting
 
@@ -410,7 +414,7 @@ class Connection:
     def _queue_response(self, request: Request, response: Response) -> None:
         """Encode, count and queue a response. That of a one-way request is only counted."""
         command = request.command
-        if request.parked and not self._closed:
+        if request.parked and not self.closed:
             self._parked -= 1
             self._stats.parked -= 1
         # The response has messages from far behind the end of a queue. The scheduler charges for
@@ -423,7 +427,7 @@ class Connection:
         if response.body and not self._is_handling_frames:
             response = self._refuse_if_backlogged(response)
         sent_code = response.code
-        if command.flag & ONEWAY or self._closed:
+        if command.flag & ONEWAY or self.closed:
             parts = None
         elif response.frame is not None:  # The handler has supplied its own encoder.
             parts = response.frame(command)
@@ -439,12 +443,12 @@ class Connection:
     def respond_to_burst(self, burst: Burst, code: int, frames: list[bytes]) -> None:
         """Count and queue the responses to several requests of a burst."""
         count = len(frames)
-        if burst.parked and not self._closed:
+        if burst.parked and not self.closed:
             self._parked -= count
             self._stats.parked -= count
         seconds = self._now() - burst.received
         self._stats.answered(burst.code, code, seconds, parked=burst.parked, count=count)
-        if not self._closed:
+        if not self.closed:
             self.add_to_outbox(frames)
 
     def _refuse_if_backlogged(self, response: Response) -> Response:
@@ -458,11 +462,10 @@ class Connection:
         return Response(ResponseCode.SYSTEM_BUSY, remark)
 
     def add_to_outbox(self, parts: list[bytes]) -> None:
-        if not self._outbox and not self._is_sending:
+        if not self._outbox and not self._sending:
             self.outgoing.add_sender(self._send_outbox)
         size = sum(map(len, parts))
         self._outbox += parts
-        self._outbox_bytes += size
         self.unsent += size
         self._stats.outbound_bytes += size
         if self._stats.outbound_bytes > self._limits.outbound_total_bytes_max:
@@ -470,7 +473,7 @@ class Connection:
 
     def _send_outbox(self) -> None:
         """Send what the kernel takes without waiting, and leave the rest to a task."""
-        if self._closed or self._is_sending:
+        if self.closed or self._sending:
             return
         data = b"".join(self._outbox)
         try:
@@ -479,18 +482,17 @@ class Connection:
             self.note_peer_left()
             return
         self._outbox = []
-        self._outbox_bytes = 0
         self._count_sent(sent)
         if sent < len(data):
             assert self._nursery is not None
-            self._is_sending = True
+            self._sending = len(data) - sent
             self.send_began = self._now()
             self._nursery.start_soon(self._send_rest, memoryview(data)[sent:])
 
     def _count_sent(self, size: int) -> None:
         self._stats.bytes_out += size
         self.last_active = self._now()
-        if not self._closed:
+        if not self.closed:
             self._stats.outbound_bytes -= size
             self.unsent -= size
 
@@ -500,10 +502,11 @@ class Connection:
                 chunk = data[begin : begin + CHUNK_BYTES]
                 await self._stream.send_all(chunk)
                 self._count_sent(len(chunk))
+                self._sending -= len(chunk)
                 self.send_began = self.last_active
         except PEER_LEFT:
             self.note_peer_left()
-        self._is_sending = False
+        self._sending = 0
         self.send_began = None
         if self._outbox:
             self.outgoing.add_sender(self._send_outbox)
@@ -522,7 +525,7 @@ class Connection:
     async def _drain_outbox(self) -> None:
         """Wait until the peer has accepted all queued responses."""
         self.outgoing.flush()
-        while self._is_sending:
+        while self._sending:
             await self._may_read.wait()
             self.outgoing.flush()
 
@@ -530,7 +533,7 @@ class Connection:
 
     def send_oneway(self, command: Command) -> bool:
         """Queue a one-way request. Return False if the connection is closed or its outbox full."""
-        if self._closed or self._outbox_bytes > self._limits.outbound_bytes_max:
+        if self.closed or self.unsent - self._sending > self._limits.outbound_bytes_max:
             return False
         command.opaque = self._next_opaque()
         command.flag = ONEWAY
@@ -542,7 +545,7 @@ class Connection:
 
         If the caller is cancelled, the response is dropped when it comes.
         """
-        if self._closed:
+        if self.closed:
             raise trio.ClosedResourceError("the peer has gone")
         if len(self._calls) >= self._limits.calls_max:
             raise Refused(

@@ -160,24 +160,17 @@ def parse_subscription(topic: str, expression: str | None, kind: str | None) -> 
 
 
 def wanted_by(subscription: SubscriptionData) -> Wanted:
-    """Return the filter of a subscription. Raises `Refused`."""
+    """Return the filter of a subscription, or None for all messages. Raises `Refused`."""
     if subscription.expression_type != TAG:
         expression = sql_of(subscription)
         if expression is not None:
             return expression
-    codes = codes_of(subscription)
-    if codes is not None:
-        # The cut may fall inside a separator.
-        mistake = _kept_tag_mistake(subscription.sub_string[:SEARCHED_CHARS_MAX].rstrip("|"))
-        if mistake is not None:
-            raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, mistake)
-    return codes
-
-
-def codes_of(subscription: SubscriptionData) -> frozenset[int] | None:
-    """Return the tag codes that the subscription matches, or None for all tags."""
     if not subscription.code_set or subscription.sub_string in {"", "*"}:
         return None
+    # The cut may fall inside a separator.
+    mistake = _kept_tag_mistake(subscription.sub_string[:SEARCHED_CHARS_MAX].rstrip("|"))
+    if mistake is not None:
+        raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, mistake)
     return frozenset(subscription.code_set)
 
 

@@ -67,6 +67,7 @@ class TagReads:
     ) -> None:
         self._tags = tags
         self._table = tags.table
+        self._find_reader = tags.table.find_reader
         self._sessions = sessions
         self._offsets = offsets
         self._queues = queues
@@ -77,7 +78,7 @@ class TagReads:
         self, session: Session, header: PullMessageRequestHeader, subscription: SubscriptionData
     ) -> SortedPull | None:
         """Stop the tags that a pull would pass. None means no sorting. Raises `Refused`."""
-        reader = self._find_reader(session, header.consumer_group, header.topic, header.queue_id)
+        reader = self._find_reader(session.id, header.consumer_group, header.topic, header.queue_id)
         filter_hash = hash((subscription.sub_string, subscription.expression_type))
         if (
             reader is not None
@@ -114,7 +115,7 @@ class TagReads:
 
     def is_still_unsorted(self, session: Session, header: PullMessageRequestHeader) -> bool:
         """Whether an unsorted pull that has waited may still be served."""
-        reader = self._find_reader(session, header.consumer_group, header.topic, header.queue_id)
+        reader = self._find_reader(session.id, header.consumer_group, header.topic, header.queue_id)
         if (
             reader is not None
             and reader.unsorted_at == self._table.revisions[header.consumer_group]
@@ -133,13 +134,6 @@ class TagReads:
 
     def is_unconfirmed(self, pull: SortedPull) -> bool:
         return self._tags.is_unconfirmed(pull.view)
-
-    def _find_reader(
-        self, session: Session, group: str, topic: str, queue_id: int
-    ) -> TagReader | None:
-        tags = self._table.find(group, topic)
-        readers = None if tags is None else tags.readers.get(queue_id)
-        return None if readers is None else readers.get(session.id)
 
     def _plan_pull(
         self, queue: GroupQueue, view: TagView, reader: TagReader, offset: int
@@ -188,7 +182,7 @@ class TagReads:
 
     def note_response(self, session: Session, header: PullMessageRequestHeader, end: int) -> None:
         """Note up to where a pull has read."""
-        reader = self._find_reader(session, header.consumer_group, header.topic, header.queue_id)
+        reader = self._find_reader(session.id, header.consumer_group, header.topic, header.queue_id)
         if reader is not None and not header.peek and header.queue_offset <= reader.end < end:
             reader.end = end
 
@@ -225,7 +219,7 @@ class TagReads:
         self, session: Session, group: str, topic: str, queue_id: int, offset: int, end: int
     ) -> bool:
         """Commit for the tags of the sender. See `ConsumerOffsets.commit_within`."""
-        reader = self._find_reader(session, group, topic, queue_id)
+        reader = self._find_reader(session.id, group, topic, queue_id)
         is_unsorted = reader is not None and reader.unsorted_at == self._table.revisions[group]
         if reader is None or not (is_unsorted and reader.has_no_stops):
             offset = self._commit_tags(session, GroupQueue(group, topic, queue_id), reader, offset)

@@ -298,6 +298,14 @@ class TagTable:
         topics = self.groups.get(group)
         return None if topics is None else topics.get(topic)
 
+    def find_reader(
+        self, session_id: int, group: str, topic: str, queue_id: int
+    ) -> TagReader | None:
+        try:
+            return self.groups[group][topic].readers[queue_id][session_id]
+        except KeyError:
+            return None
+
     def find_by_key(self, key: str) -> TopicTags | None:
         topic, _, group = key.rpartition("@")
         return self.find(group, topic)

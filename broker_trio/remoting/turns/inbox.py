@@ -1,6 +1,6 @@
 """Holds the bytes that a server has read from one connection until they are handled; no I/O.
 
-`RequestIntake` adds each socket read here, and takes the reads out in the connection's turns.
+`Connection` adds each socket read here, and `RequestIntake` takes them out in its turns.
 
 When an inbox is full, reading pauses. The kernels' buffers then fill, and TCP slows the sender.
 """
@@ -8,51 +8,62 @@ When an inbox is full, reading pauses. The kernels' buffers then fill, and TCP s
 from collections import deque
 from typing import Final, final
 
-import msgspec
+from broker_trio.remoting.stats import RemotingStats
+from broker_trio.remoting.turns.lookahead import Lookahead
 
 JOINED_S: Final = 0.05  # Small reads within this time become one.
 JOINED_BYTES_MAX: Final = 16 << 10
-
-
-class _SocketRead(msgspec.Struct, gc=False):
-    data: bytes
-    arrived: float
 
 
 @final
 class RequestInbox:
     """The reads of one connection that wait for a turn."""
 
-    __slots__ = ("_reads", "arrived", "has_requests", "is_reading_paused", "size")
+    __slots__ = (
+        "_reads",
+        "_stats",
+        "arrived",
+        "has_requests",
+        "is_reading_paused",
+        "lookahead",
+        "size",
+    )
 
-    def __init__(self) -> None:
-        self._reads: deque[_SocketRead] = deque()
+    def __init__(self, stats: RemotingStats) -> None:
+        self._stats = stats
+        self._reads: deque[tuple[bytes, float]] = deque()  # each with the time of its arrival
         self.size = 0
         self.arrived = 0.0  # When the read that was taken last arrived.
         self.has_requests = False  # No turn has come to the end of what was read.
         self.is_reading_paused = False
+        self.lookahead: Lookahead | None = None  # None unless requests have waited long.
 
     def add(self, data: bytes, now: float) -> None:
         self.has_requests = True
         self.size += len(data)
+        self._stats.queued_bytes += len(data)
+        if self.lookahead is not None:
+            self.lookahead.add(data)
         if self._reads:
-            last = self._reads[-1]
-            if now - last.arrived < JOINED_S and len(last.data) < JOINED_BYTES_MAX:
-                last.data += data
+            last, arrived = self._reads[-1]
+            if now - arrived < JOINED_S and len(last) < JOINED_BYTES_MAX:
+                self._reads[-1] = (last + data, arrived)
                 return
-        self._reads.append(_SocketRead(data, now))
+        self._reads.append((data, now))
 
     def take(self) -> bytes:
         """Remove the oldest read."""
-        read = self._reads.popleft()
-        self.size -= len(read.data)
-        self.arrived = read.arrived
-        return read.data
+        data, self.arrived = self._reads.popleft()
+        self.size -= len(data)
+        self._stats.queued_bytes -= len(data)
+        return data
 
     def list_reads(self) -> list[bytes]:
-        return [read.data for read in self._reads]
+        return [data for data, _arrived in self._reads]
 
     def clear(self) -> None:
         self._reads.clear()
+        self._stats.queued_bytes -= self.size
         self.size = 0
         self.has_requests = False
+        self.lookahead = None

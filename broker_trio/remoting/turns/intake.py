@@ -60,8 +60,7 @@ class RequestIntake:
     ) -> None:
         self._dispatcher = dispatcher
         self._limits = limits
-        self._stats = stats
-        self.inbox = RequestInbox()
+        self.inbox = RequestInbox(stats)
         self.frames = self._make_frame_buffer()
         self._stalled_send: Command | None = None  # Decoded already; comes before `frames`.
         self.frames_seen = 0
@@ -70,7 +69,6 @@ class RequestIntake:
         self.abandoned_sends = 0  # Dropped, because their sender has stopped waiting for them.
         self._waits_for_tcp = False
         self._is_shared = False  # It has made requests other than sends and heartbeats.
-        self._lookahead: Lookahead | None = None  # None unless requests have waited long.
         self._has_broken_frame = False  # The lookahead has met one, and goes no further.
         self._may_ignore_responses = False  # Some of its sends were one-way, or may have been.
         self.is_dropped = False  # No further request is handled.
@@ -87,42 +85,66 @@ class RequestIntake:
         """
         return self.has_sent and (self._is_shared or not self._waits_for_tcp)
 
-    def add(self, data: bytes, now: float) -> None:
-        self._stats.queued_bytes += len(data)
-        self.inbox.add(data, now)
-        if self._lookahead is not None:
-            self._lookahead.add(data)
-
     def drop_requests(self) -> None:
         self.is_dropped = True
-        self._stats.queued_bytes -= self.inbox.size
         self.inbox.clear()
         self.frames = self._make_frame_buffer()
         self._stalled_send = None
-        self._lookahead = None
 
     def _make_frame_buffer(self) -> FrameBuffer:
         return FrameBuffer(self._limits.frame_bytes_max, self._limits.header_bytes_max)
 
-    def take_turn(
+    def take_turn(  # noqa: C901 -- Every read passes here, and would pay for each further call.
         self, session: IntakeSession, work_max: float, now: float, may_send: bool
     ) -> TurnEnd:
-        """Handle requests until their work reaches `work_max`. Raises `RemoteProtocolError`."""
-        if self._lookahead is not None:
-            self._pass_sends(session, self._lookahead, work_max, now)
-        end = self._handle_frames(session, work_max, may_send)
-        if end is DRAINED:
-            self.inbox.has_requests = False
-            self._lookahead = None
-        elif self._lookahead is None and self.has_sent:
-            self._look_ahead_if_late(now)
-        return end
+        """Handle requests in their order, and return why the turn has ended.
 
-    def _look_ahead_if_late(self, now: float) -> None:
-        if now - self.inbox.arrived >= LOOK_AHEAD_AFTER_S:
+        DRAINED: no complete frame is left. MORE: `work_max` is used up, or a request has ended the
+        turn early. STALLED: the next request is a send that must wait. It is kept in
+        `_stalled_send`, and comes first in the next turn. Raises `RemoteProtocolError`.
+        """
+        inbox = self.inbox
+        if inbox.lookahead is not None:
+            self._pass_sends(session, inbox.lookahead, work_max, now)
+        frames = self.frames
+        share = session.share
+        work_end = share.work + work_max
+        while frames.buffered or inbox.size or self._stalled_send is not None:
+            if self.is_dropped or share.work >= work_end:
+                return self._end_early(TurnEnd.MORE, now)
+            command = self._stalled_send
+            self._stalled_send = None
+            if command is None:
+                if not frames.buffered:
+                    frames.receive_data(inbox.take())
+                if may_send and self._take_burst(session, work_end - share.work):
+                    continue
+                command = frames.next_command()
+                if command is None and not inbox.size:
+                    break
+                if command is None:  # The next read has more of this frame.
+                    frames.receive_data(inbox.take())
+                    continue
+                self.frames_seen += 1
+                if inbox.lookahead is not None and self._has_passed(command, inbox.lookahead):
+                    share.work += 1
+                    continue
+            end = self._take_command(session, command, inbox.arrived, may_send)
+            # After MORE with no bytes left, the loop ends by itself, and the result is DRAINED.
+            if end is not None and (end is TurnEnd.STALLED or frames.buffered or inbox.size):
+                return self._end_early(end, now)
+        inbox.has_requests = False
+        inbox.lookahead = None
+        return DRAINED
+
+    def _end_early(self, end: TurnEnd, now: float) -> TurnEnd:
+        """End a turn that leaves requests, and let others pass the sends if those are late."""
+        inbox = self.inbox
+        if inbox.lookahead is None and self.has_sent and now - inbox.arrived >= LOOK_AHEAD_AFTER_S:
             begun = bytes(self.frames.data[self.frames.at :])
-            reads = [begun, *self.inbox.list_reads()]
-            self._lookahead = Lookahead(reads, self.frames_seen, self._dispatcher.send_codes)
+            reads = [begun, *inbox.list_reads()]
+            inbox.lookahead = Lookahead(reads, self.frames_seen, self._dispatcher.send_codes)
+        return end
 
     def _pass_sends(
         self, session: IntakeSession, lookahead: Lookahead, work_max: float, now: float
@@ -150,54 +172,10 @@ class RequestIntake:
             elif self._take_command(session, command, now, may_send=False) is not None:
                 return
 
-    def _has_passed(self, command: Command) -> bool:
+    def _has_passed(self, command: Command, lookahead: Lookahead) -> bool:
         """Return whether the frame that was just reached has been handled ahead of the sends."""
-        lookahead = self._lookahead
-        if lookahead is None or command.code in self._dispatcher.send_codes:
-            return False
-        return self.frames_seen <= lookahead.frames_seen
-
-    def _handle_frames(self, session: IntakeSession, work_max: float, may_send: bool) -> TurnEnd:
-        """Handle frames in their order, and return why the turn has ended.
-
-        DRAINED: no complete frame is left. MORE: the turn's work is used up, or a request has ended
-        it early. STALLED: the next request is a send that must wait. It is kept in `_stalled_send`,
-        and comes first in the next turn.
-        """
-        frames = self.frames
-        inbox = self.inbox
-        share = session.share
-        work_end = share.work + work_max
-        while frames.buffered or self._stalled_send is not None or self._take_next_read():
-            if self.is_dropped or share.work >= work_end:
-                return TurnEnd.MORE
-            command = self._stalled_send
-            self._stalled_send = None
-            if command is None:
-                if may_send and self._take_burst(session, work_end - share.work):
-                    continue
-                command = frames.next_command()
-                if command is None:
-                    if self._take_next_read():
-                        continue
-                    break
-                self.frames_seen += 1
-                if self._has_passed(command):
-                    share.work += 1
-                    continue
-            end = self._take_command(session, command, inbox.arrived, may_send)
-            # After MORE with no bytes left, the loop ends by itself, and the result is DRAINED.
-            if end is TurnEnd.STALLED or (end is not None and (frames.buffered or inbox.size)):
-                return end
-        return DRAINED
-
-    def _take_next_read(self) -> bool:
-        if not self.inbox.size:
-            return False
-        data = self.inbox.take()
-        self._stats.queued_bytes -= len(data)
-        self.frames.receive_data(data)
-        return True
+        is_send = command.code in self._dispatcher.send_codes
+        return not is_send and self.frames_seen <= lookahead.frames_seen
 
     def _note_send(self, command: Command) -> None:
         """Learn from a send how its client behaves."""
@@ -229,8 +207,9 @@ class RequestIntake:
         if self._must_send_wait(session):
             return False
         frames.skip(size)
-        self.frames_seen += len(sends)
-        session.share.work += len(sends) + size // BYTES_PER_WORK
+        count = len(sends)
+        self.frames_seen += count
+        session.share.work += count + size // BYTES_PER_WORK
         batch = self._dispatcher.batch
         burst = batch.get(session.id)
         if burst is not None:
@@ -276,7 +255,7 @@ class RequestIntake:
         if command.code in dispatcher.slow_codes:
             session.share.work += SLOW_REQUEST_WORK
             return TurnEnd.MORE
-        session.share.work += REQUEST_WORK + max(size, 0) // BYTES_PER_WORK
+        session.share.work += REQUEST_WORK + (size // BYTES_PER_WORK if size > 0 else 0)
         if session.is_outbox_full():
             return TurnEnd.MORE
         return None

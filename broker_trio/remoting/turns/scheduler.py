@@ -22,6 +22,7 @@ clock only makes rounds shorter, on a slow machine.
 from collections import deque
 from enum import Enum, auto
 from heapq import heappop, heappush
+from math import inf
 from typing import Final, Protocol, final
 
 import trio
@@ -36,6 +37,7 @@ CREDIT: Final = 64.0  # The greatest distance of a level from the mark, in eithe
 DRAINED_PRICE: Final = 0.25  # The fraction of a turn's work that counts if no request is left.
 RELAY_WEIGHT: Final = 32
 BYTES_PER_WORK: Final = 4 << 10
+FULL_TURN_BYTES: Final = TURN_WORK_MIN * BYTES_PER_WORK
 STALL_S: Final = 0.005
 ROUND_OVERHEAD_WORK: Final = 24  # The rough cost of a round's writes, fsyncs and wake-ups.
 TIME_PER_ROUND_TIME: Final = 3  # Confirming and delivering take twice as long as the round itself.
@@ -123,20 +125,18 @@ class FairScheduler:
 
     def wake(self, taker: TurnTaker, size: int) -> None:
         """Queue a connection that has `size` bytes of requests, unless it is queued."""
-        if not taker.share.is_queued:
-            self._enqueue(taker, size / BYTES_PER_WORK + taker.share.last_work / 2)
-            if not self._is_round_coming:
-                self._has_work.set()
-
-    def _enqueue(self, taker: TurnTaker, expected_work: float) -> None:
         share = taker.share
+        if share.is_queued:
+            return
         share.is_queued = True
+        if not self._is_round_coming:
+            self._has_work.set()
         if share.reads_backlog and share.weight == 1:
             self._backlog_readers.append(taker)
             return
         share.level = max(share.level, self._mark - CREDIT)
         # When a peak begins all levels are equal, and small requests such as leases go first.
-        rank = share.level + min(expected_work, TURN_WORK_MIN)
+        rank = share.level + min(size / BYTES_PER_WORK + share.last_work / 2, TURN_WORK_MIN)
         self._arrivals += 1
         heappush(self._live, (rank, self._arrivals, taker))
 
@@ -168,13 +168,14 @@ class FairScheduler:
 
     def serve_round(self) -> None:
         """Give turns to as many connections as fit into one round."""
+        self._is_round_coming = True
         began = self._now()
         congestion = self._steps.measure_congestion()
         had_stalled = bool(self._stalled)
         # Stalled senders queue again when the congestion is over, or else after `STALL_S`.
         if had_stalled and (not congestion or began >= self._stalled_until):
             for taker in self._stalled:
-                self._enqueue(taker, TURN_WORK_MIN)
+                self._requeue(taker, TurnEnd.MORE, began)
             self._stalled = []
         work = 0.0
         if self._live:
@@ -188,33 +189,32 @@ class FairScheduler:
         # If the first sender has just stalled, `run` may be waiting without a timeout. Wake it, so
         # that it sets one.
         needs_timer = self._stalled and not had_stalled
+        self._is_round_coming = False
         if self._live or self._backlog_readers or needs_timer:
             self._has_work.set()
 
     def _serve_live(self, began: float, congestion: float) -> float:
         """Give at most one turn to each live connection, and return their work."""
         live = self._live
-        turn_work = max(TURN_WORK_MIN, self._round_work / len(live))
+        work_max = self._round_work
+        turn_work = max(TURN_WORK_MIN, work_max / len(live))
         # During congestion the mark stands still, and only connections far enough below it may
         # send. At a congestion of 0.5, for example, that is half of `CREDIT` below it.
-        sending_level_max = self._mark - CREDIT * congestion
+        sending_level_max = self._mark - CREDIT * congestion if congestion else inf
         unfinished = []
         round_work = 0.0
         now = began
+        ends = began + self._round_s
         self._steps.begin_round()
-        while live and round_work < self._round_work and now - began < self._round_s:
+        while live and round_work < work_max and now < ends:
             _rank, _arrival, taker = heappop(live)
             share = taker.share
-            if not congestion and share.level > self._mark:
+            if share.level > self._mark and not congestion:
                 self._mark = share.level
             work_before = share.work
-            end = taker.take_turn(
-                min(turn_work * share.weight, self._round_work),
-                now,
-                may_send=not congestion or share.level <= sending_level_max,
-            )
-            work = share.work - work_before
-            share.last_work = work
+            own_work_max = min(turn_work * share.weight, work_max)
+            end = taker.take_turn(own_work_max, now, may_send=share.level <= sending_level_max)
+            work = share.last_work = share.work - work_before
             round_work += work
             # A connection with no request left is charged less, so that it stays ahead of those
             # that always have more.
@@ -259,7 +259,8 @@ class FairScheduler:
         if end is DRAINED:
             taker.share.is_queued = False
         elif end is TurnEnd.MORE:
-            self._enqueue(taker, TURN_WORK_MIN)
+            taker.share.is_queued = False
+            self.wake(taker, FULL_TURN_BYTES)
         else:
             if not self._stalled:
                 self._stalled_until = now + STALL_S

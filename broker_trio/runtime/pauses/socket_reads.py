@@ -54,25 +54,12 @@ class ReadSteps(Protocol):
 
 @dataclass(slots=True)
 class _Feed:
+    descriptor: int
     stream: PolledStream
     max_bytes: int
     take: Take
     is_open: bool = True
-    may_have_more: bool = False  # The last read was a large one.
     stopped: trio.Event = field(default_factory=trio.Event)
-
-    def read(self) -> bool:
-        """Pass the bytes that have arrived to `take`, and return whether to keep reading."""
-        try:
-            data = self.stream.receive_nowait(self.max_bytes)
-        except trio.BrokenResourceError:
-            data = b""
-        if data is None:
-            self.may_have_more = False
-            return True
-        self.may_have_more = 2 * len(data) >= self.max_bytes
-        self.is_open = bool(data)
-        return self.is_open and self.take(data)
 
 
 @final
@@ -92,8 +79,8 @@ class SocketReads:
         descriptor = getattr(stream, "descriptor", -1)
         if descriptor < 0 or not hasattr(select, "epoll"):
             return await _feed_by_task(stream, max_bytes, take)
-        feed = _Feed(stream, max_bytes, take)
-        if not feed.read():  # TLS may have decrypted bytes, of which the kernel knows nothing.
+        feed = _Feed(descriptor, stream, max_bytes, take)
+        if _read([feed], 0):  # TLS may have decrypted bytes, of which the kernel knows nothing.
             await trio.lowlevel.checkpoint()
             return feed.is_open
         if self._epoll is None:
@@ -126,16 +113,10 @@ class SocketReads:
 
     def _read_ready(self) -> None:
         self._steps.before_reads()
-        extra_reads = 0
-        for descriptor, _events in self._epoll.poll(0, READS_MAX):
-            feed = self._feeds[descriptor]
-            reads_on = feed.read()
-            while reads_on and feed.may_have_more and extra_reads < EXTRA_READS_MAX:
-                extra_reads += 1
-                reads_on = feed.read()
-            if not reads_on:
-                self._unregister(descriptor)
-                self._stopped.append(feed)
+        ready = [self._feeds[descriptor] for descriptor, _ in self._epoll.poll(0, READS_MAX)]
+        for feed in _read(ready, EXTRA_READS_MAX):
+            self._unregister(feed.descriptor)
+            self._stopped.append(feed)
         self._steps.after_reads()
         if self._stopped:
             for _ in range(min(len(self._stopped), WAKES_MAX)):
@@ -151,6 +132,25 @@ class SocketReads:
             self._epoll.close()
             self._epoll = None
             self._has_epoll = trio.Event()
+
+
+def _read(feeds: list[_Feed], extra_reads: int) -> list[_Feed]:
+    """Pass the bytes that have arrived to each feed, and return the feeds that read no further."""
+    stopped = []
+    for feed in feeds:
+        try:
+            data = feed.stream.receive_nowait(feed.max_bytes)
+        except trio.BrokenResourceError:
+            data = b""
+        if data is None:
+            continue
+        if not data or not feed.take(data):
+            feed.is_open = bool(data)
+            stopped.append(feed)
+        elif 2 * len(data) >= feed.max_bytes and extra_reads:
+            extra_reads -= 1
+            feeds.append(feed)  # This loop comes to it again.
+    return stopped
 
 
 async def _feed_by_task(stream: trio.abc.Stream, max_bytes: int, take: Take) -> bool:

@@ -23,6 +23,8 @@ from tests.bench.harness.watchers import find_latency_ms, quiet_service
 
 WITHOUT_C = "ours without the C module"
 TURN_S = 2
+SHAPES = ({"producers": 50, "threads": 4}, {"producers": 100, "threads": 2})
+RELEASE_ROUNDS = 21  # The difference between two releases is smaller than that between two turns.
 
 
 def take_turn(run: Run, cluster: Cluster, seconds: float = TURN_S, **flags: object) -> Figures:
@@ -87,12 +89,16 @@ def measure_beside_release(run: Run) -> Table:
     for cluster in sides.values():
         run.isolate(cluster, cluster.master)
         take_turn(run, cluster)  # This creates the topics and groups.
-    rounds = run.take_turns("highest rate", sides, partial(take_turn, run))
-    rows = [
-        [f"messages a second, beside {other}", *rounds.compare(OURS, other, "per_s")]
-        for other in (PREVIOUS, WITHOUT_C)
-    ]
-    sides.pop(WITHOUT_C).kill()
+    without_c = sides.pop(WITHOUT_C)
+    both = {OURS: sides[OURS], WITHOUT_C: without_c}
+    rounds = run.take_turns("C module", both, partial(take_turn, run))
+    rows = [[f"messages a second, beside {WITHOUT_C}", *rounds.compare(OURS, WITHOUT_C, "per_s")]]
+    without_c.kill()
+    for shape in SHAPES:
+        load = "{producers} producers of {threads} threads".format_map(shape)
+        rounds = run.take_turns(load, sides, partial(take_turn, run, **shape), RELEASE_ROUNDS)
+        title = f"messages a second, {load}, beside {PREVIOUS}"
+        rows.append([title, *rounds.compare(OURS, PREVIOUS, "per_s")])
     rounds = run.take_turns("peak", sides, partial(take_turn_in_peak, run))
     title = f"p99 of a quiet service among 5,000 threads, ms, beside {PREVIOUS}"
     rows.append([title, *rounds.compare(OURS, PREVIOUS, "p99_ms")])

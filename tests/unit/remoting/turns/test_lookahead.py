@@ -45,7 +45,7 @@ class SlowedSender:
         self.intake = RequestIntake(dispatcher, RemotingLimits(), RemotingStats())
         self.share = FairShare()
         self.handled = []
-        self.intake.add(SEND, 0.0)
+        self.intake.inbox.add(SEND, 0.0)
         self.take_turn()
 
     def take_turn(self, work_max=1_000, *, may_send=False):
@@ -66,7 +66,9 @@ def take_all(lookahead, frames_handled=0):
 async def test_every_request_but_the_sends_passes_a_waiting_send(serialize):
     sender = SlowedSender()
     for code in RequestCode:
-        sender.intake.add(encode(Command(code, code, ext={"a": "b"}, serialize=serialize)), 0.0)
+        sender.intake.inbox.add(
+            encode(Command(code, code, ext={"a": "b"}, serialize=serialize)), 0.0
+        )
         sender.take_turn()
     assert sender.handled == [code for code in RequestCode if code not in SEND_CODES]
 
@@ -82,7 +84,7 @@ async def test_sends_and_other_requests_are_each_handled_once_and_in_their_order
     sender = SlowedSender()
     data = b"".join(frames)
     for number, at in enumerate(range(0, len(data), read_bytes)):
-        sender.intake.add(data[at : at + read_bytes], 0.0)
+        sender.intake.inbox.add(data[at : at + read_bytes], 0.0)
         work_max, may_send = turns[number % len(turns)]
         sender.take_turn(work_max, may_send=may_send)
     assert sender.take_turn(may_send=True) is DRAINED
@@ -94,7 +96,7 @@ async def test_sends_and_other_requests_are_each_handled_once_and_in_their_order
 
 async def test_thousands_of_requests_pass_one_send():
     sender = SlowedSender()
-    sender.intake.add(HEARTBEAT * 3_000, 0.0)
+    sender.intake.inbox.add(HEARTBEAT * 3_000, 0.0)
     sender.take_turn(work_max=40)
     assert len(sender.handled) == 10
     sender.take_turn(work_max=20_000)
@@ -111,7 +113,7 @@ async def test_thousands_of_requests_pass_one_send():
 )
 async def test_nothing_overtakes_a_request_that_cannot_pass(frame, ending, handled):
     sender = SlowedSender()
-    sender.intake.add(frame + HEARTBEAT, 0.0)
+    sender.intake.inbox.add(frame + HEARTBEAT, 0.0)
     sender.take_turn()
     sender.take_turn()
     assert sender.handled == []
