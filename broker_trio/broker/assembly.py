@@ -195,9 +195,7 @@ class BrokerParts(BrokerCore):
             clock=clock,
         )
         return (
-            ReturnedRequests(
-                self.returned, self._letter_states, self.store.queues, self.role, self.locks
-            ),
+            ReturnedRequests(self.returned, self._letter_states, self.store, self.role, self.locks),
         )
 
     def _for_producers(

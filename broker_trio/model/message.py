@@ -77,6 +77,7 @@ PROPERTY_INNER_MULTI_QUEUE_OFFSET: Final = "INNER_MULTI_QUEUE_OFFSET"
 PROPERTY_DLQ_ORIGIN_TOPIC: Final = "DLQ_ORIGIN_TOPIC"
 PROPERTY_DLQ_ORIGIN_MESSAGE_ID: Final = "DLQ_ORIGIN_MESSAGE_ID"
 OUR_DLQ_CAUSE: Final = "DLQ_CAUSE"  # not in RocketMQ: why a consumer sent it back the last time
+OUR_DLQ_LETTER: Final = "DLQ_LETTER_ID"  # not in RocketMQ: the dead letter that was sent back
 # Not in RocketMQ: on the copy that replaces a dead letter whose segment is deleted
 OUR_DLQ_MOVED_FROM: Final = "DLQ_MOVED_FROM"  # the queue offset of the letter that it replaces
 OUR_DLQ_STORED: Final = "DLQ_STORE_TIMESTAMP"  # when the message became a dead letter

@@ -42,7 +42,6 @@ INTERNAL = {
         "filters", "broadcast", "hands_over", "topics", "from_where", "subscriptions", "spent",
         "is_lite", "expects_wildcard",
     },
-    "DeadLetters": {"of_queue", "done_with", "mark_returned", "send", "check_not_dead_again"},
     "Delivered": {"entered", "enter", "leave", "settle", "held", "source", "chosen", "schedule"},
     "ExponentialBackoff": {"seconds_after"},
     "Durability": {"of"},

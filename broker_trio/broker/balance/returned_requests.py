@@ -16,7 +16,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.names import TOOL_GROUP, dlq_topic, is_dlq
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
-from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import READ, SUB, UPDATE, named
 from broker_trio.wire.bodies.coding.codec import decode_request, encode_body
 from broker_trio.wire.bodies.offsets import OffsetRun, ReturnedRuns
@@ -41,14 +41,15 @@ class ReturnedRequests:
         self,
         returned: ReturnedLetters,
         letters: LetterStates,
-        queues: ConsumeQueues,
+        store: Store,
         role: BrokerRole,
         locks: Locks,
     ) -> None:
         self._returned = returned
         self._letters = letters
         self._dismissals = letters.dismissals
-        self._queues = queues
+        self._queues = store.queues
+        self._log = store.log
         self._role = role
         self._locks = locks
         role.on_change.append(self._drop_lost_runs)
@@ -86,6 +87,7 @@ class ReturnedRequests:
                 ends=[end for _, end in returned],
                 dismissed_begins=[begin for begin, _ in dismissed],
                 dismissed_ends=[end for _, end in dismissed],
+                log_end=self._log.max_offset,
             )
             return Response(body=encode_body(body, request.command.serialize))
 

@@ -56,6 +56,12 @@ def print_json(value: Any) -> None:  # dicts, lists, dataclasses or structs
     sys.stdout.flush()
 
 
+def print_json_lines(values: Sequence[Any]) -> None:
+    """As `print_json` for each value, but with one write."""
+    click.echo(msgspec.json.Encoder().encode_lines(values), nl=False)
+    sys.stdout.flush()
+
+
 def print_result(data: Any, *parts: str | Callable[[], object], as_json: bool) -> None:
     """Print the result of a command: `data` for programs, or `parts` for people.
 

@@ -1,1 +1,4 @@
-"""`broker-trio produce`: `stdin_lines.py` reads the lines that `command.py` sends."""
+"""`broker-trio produce`, whose options are in command.py.
+
+stdin_lines.py reads the lines, sending.py sends them, and tally.py accounts for each.
+"""

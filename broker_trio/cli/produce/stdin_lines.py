@@ -11,8 +11,9 @@ lines do not end at a newline byte. The byte order mark that Windows puts before
 
 import codecs
 import os
+import select
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from io import UnsupportedOperation
 from typing import Final, NamedTuple
@@ -25,6 +26,7 @@ LINE_BYTES_MAX: Final = 4 << 20  # the default limit of brokers for a body
 READ_BYTES: Final = 1 << 16
 
 Read = Callable[[int], bytes]
+BeforeRead = Callable[[], Awaitable[None]]
 
 
 class InputLine(NamedTuple):
@@ -55,8 +57,22 @@ def stdin_reader() -> Read:
         return sys.stdin.buffer.read
 
 
-async def lines_of(read: Read) -> AsyncIterator[InputLine | LongLine]:
-    """All lines. Raises `Failure` for UTF-16, before the first line."""
+def would_stdin_wait() -> bool:
+    """Whether a read would have to wait for a person, or for the program before a pipe."""
+    try:
+        readable, _, _ = select.select([sys.stdin.fileno()], [], [], 0)
+    except UnsupportedOperation:
+        return False
+    return not readable
+
+
+async def lines_of(
+    read: Read, before_read: BeforeRead = trio.lowlevel.checkpoint
+) -> AsyncIterator[InputLine | LongLine]:
+    """All lines. Raises `Failure` for UTF-16, before the first line.
+
+    `before_read` is awaited whenever all complete lines so far have been taken.
+    """
     number = 1
     size = 0
     rest = bytearray()
@@ -73,6 +89,7 @@ async def lines_of(read: Read) -> AsyncIterator[InputLine | LongLine]:
             size += len(rest)
             yield LongLine(number, bytes(rest), size, ended=False)
             rest.clear()
+        await before_read()
     if rest or size:
         yield _finish_line(number, size, rest)
 

@@ -2,72 +2,55 @@
 
     %DLQ%<group>   ──────────────┬────────────────────┬──────────────▶ newest
                    sent back     ▲ committed offset   ▲ end when a send-back began
-                                 └── of group TOOLS_CONSUMER, moved after each message
+                                 └── of group TOOLS_CONSUMER, moved behind the sent ones
 
 `DeadLetters` is `mq.admin.dead_letters`. A dismissed dead letter counts as dead.
 
-All messages below the committed offset were sent back. Each one is sent first, and the offset is
-moved afterwards, so that an interrupted run repeats at most one message and loses none. The offset
-does not pass a message that is dismissed or that a filter skips. The broker then notes separately
-which later ones were sent back.
-
-Messages go to the group's retry topic, with their attempts counted from 0, so that no other group
-gets them twice; or to the topic that they came from, where every group consumes them.
+All messages below the committed offset were sent back (send_back.py). The offset does not pass a
+message that is dismissed or that a filter skips. The broker then notes separately which later ones
+were sent back.
 """
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
-from typing import Final, Literal, NamedTuple, Self, final
+from typing import Final, Literal, NamedTuple, final
 
-import anyio
 import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.dead_queue import DeadQueue, read_dead_queue
 from broker_trio.client.admin.groups import Groups
-from broker_trio.client.admin.messages import Messages, Walk
+from broker_trio.client.admin.messages import Messages
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.admin.problems import NoSuchGroup, reasons
+from broker_trio.client.admin.send_back import (
+    Filter,
+    SendBack,
+    SendBackOptions,
+    SendBackParts,
+    Where,
+)
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.causes import mask_cause
 from broker_trio.client.errors import BrokerRefused, ClientError, NoRoute
-from broker_trio.client.produce.message import RESENT_FLAGS
-from broker_trio.client.produce.retry import queue_of_key
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.client.routes.nameservers import Nameservers, masters, read_queues
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.dead_letters import find_death_ms, find_newest_death_ms
-from broker_trio.model.key_queues import count_key_queues, list_key_queues
 from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
-    OUR_DLQ_MOVED_FROM,
     OUR_DLQ_NEWEST,
-    OUR_DLQ_STORED,
-    PROPERTY_DELAY,
-    PROPERTY_MAX_OFFSET,
-    PROPERTY_MIN_OFFSET,
-    PROPERTY_ORIGIN_MESSAGE_ID,
     PROPERTY_RETRY_TOPIC,
-    PROPERTY_SHARDING_KEY,
-    PROPERTY_TRAN_MSG,
-    PROPERTY_WAIT,
     MessageExt,
 )
 from broker_trio.model.names import (
     DLQ_PREFIX,
-    TBW102,
-    TOOL_GROUP,
     dlq_topic,
-    full_topic,
     is_dlq,
-    is_retry,
-    retry_topic,
-    split_namespace,
 )
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.bodies.coding.codec import encode_body
@@ -79,39 +62,10 @@ from broker_trio.wire.dismissals import (
     DismissResponseHeader,
 )
 from broker_trio.wire.headers.base import from_ext
-from broker_trio.wire.headers.offset import MarkReturnedRequestHeader
-from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
-from broker_trio.wire.records.properties import format_properties
 
-PRODUCER: Final = "CLIENT_INNER_PRODUCER"
 ATTEMPTS_DEFAULT: Final = 16
-_NOT_SENT: Final = (
-    PROPERTY_TRAN_MSG,
-    PROPERTY_DELAY,
-    PROPERTY_WAIT,
-    PROPERTY_MIN_OFFSET,
-    PROPERTY_MAX_OFFSET,
-    OUR_DLQ_CAUSE,
-    OUR_DLQ_MOVED_FROM,
-    OUR_DLQ_NEWEST,
-    OUR_DLQ_STORED,
-)
 
 By = Literal["cause", "topic", "tag", "attempts"]
-Where = Literal["retry", "origin"]
-Filter = Callable[[MessageExt], bool]
-
-
-class OrderedGroup(ClientError):
-    """The broker takes the group for an ordered one and refuses retries: a dead letter stays."""
-
-    def __init__(self, group: str) -> None:
-        super().__init__(
-            f"group {group} consumes in order or uses handover, and its broker is Apache's: "
-            "until its consumers stop, the broker makes every message to its retry topic a dead "
-            "letter at once"
-        )
-        self.group = group
 
 
 class DeadGroup(NamedTuple):
@@ -140,13 +94,6 @@ class DeadGroup(NamedTuple):
     @property
     def ever(self) -> int:
         return sum(each.high for each in self.queues)
-
-
-class SentBack(NamedTuple):
-    """One dead letter of a run: sent to `topic`, which is "" if the filter skipped it."""
-
-    message: MessageExt
-    topic: str
 
 
 def origin_topic(message: MessageExt) -> str:
@@ -382,186 +329,16 @@ class DeadLetters:
         to: Where = "retry",
         wanted: Filter | None = None,
         everything: bool = False,
-    ) -> "SendBack":
-        """Send waiting messages back, at most `per_s` a second: `async for sent in …`."""
-        return SendBack(self, dead, per_s, to, wanted, everything=everything)
+        limit: int | None = None,
+        in_waves: bool = False,
+    ) -> SendBack:
+        """Send waiting messages back, at most `per_s` a second: `async for sent in …`.
 
-    def of_queue(self, queue: DeadQueue, *, everything: bool) -> Walk:
-        """The messages of one broker, in the order in which they are stored."""
-        begin = queue.low if everything else queue.place
-        return self._messages.walk(queue.queue, queue.address, begin, queue.high)
-
-    async def done_with(self, queue: DeadQueue, message: MessageExt) -> None:
-        """Commit the offset behind the message."""
-        if message.queue_offset >= queue.place:
-            await self._offsets.commit(
-                TOOL_GROUP, queue.queue, queue.address, message.queue_offset + 1
-            )
-
-    async def mark_returned(self, queue: DeadQueue, begin: int, end: int) -> None:
-        """Record that the offsets from `begin` to `end` were sent back, while older ones wait.
-
-        Apache's broker cannot, and goes on listing them as waiting.
+        The run ends when it has sent `limit` messages. With `in_waves` it sends up to 256 at once
+        and yields them afterwards, which is far faster at a high rate.
         """
-        header = MarkReturnedRequestHeader(
-            topic=queue.queue.topic, queue_id=queue.queue.queue_id, begin=begin, end=end
+        parts = SendBackParts(
+            self._calls, self._nameservers, self._groups, self._offsets, self._messages
         )
-        code = RequestCode.MARK_RETURNED
-        await self._calls.ask(queue.address, code, header, accept=SUCCESS_OR_UNSUPPORTED)
-
-    async def send(self, dead: DeadQueue, message: MessageExt, group: str, to: Where) -> str:
-        """Store the message again, with its attempts counted from 0; returns its new topic."""
-        properties = {
-            name: value for name, value in message.properties.items() if name not in _NOT_SENT
-        }
-        topic = retry_topic(group)
-        if to == "origin":
-            topic = origin_topic(message)
-            if not topic:
-                raise ClientError(
-                    f"message {message.message_id} does not say which topic it came from"
-                )
-            if split_namespace(group)[0]:  # Apache's broker stores the name as the client gave it
-                topic = full_topic(topic, group, (await self._groups.topics_of(group)).__contains__)
-            properties.pop(PROPERTY_RETRY_TOPIC, None)
-            properties.pop(PROPERTY_ORIGIN_MESSAGE_ID, None)
-        header: SendMessageRequestHeader = SendMessageV2RequestHeader(
-            producer_group=PRODUCER,
-            topic=topic,
-            default_topic=TBW102,
-            default_topic_queue_nums=1,
-            queue_id=await self._choose_queue_id(dead, message, topic),
-            sys_flag=message.sys_flag & RESENT_FLAGS,
-            born_timestamp=message.born_timestamp_ms,
-            flag=message.flag,
-            properties=format_properties(properties).decode() or None,
-            reconsume_times=0,
-            bname=dead.queue.broker_name,
-            repeat=False,  # It has the id of a send that the broker may know as unanswered.
-        )
-        # Only SEND_OK will do, because the letter stops waiting once this returns.
-        await self._calls.ask(
-            dead.address, RequestCode.SEND_MESSAGE_V2, header, message.stored_body
-        )
-        return topic
-
-    async def _choose_queue_id(self, dead: DeadQueue, message: MessageExt, topic: str) -> int:
-        """The queue of the letter's ordering key at its broker; else -1, which is any queue."""
-        key = message.properties.get(PROPERTY_SHARDING_KEY)
-        if not key or is_retry(topic):
-            return -1
-        name = dead.queue.broker_name
-        count = count_key_queues(await self._nameservers.route(topic)).get(name, 0)
-        return queue_of_key(list_key_queues(topic, {name: count}), key).queue_id if count else -1
-
-    async def check_not_dead_again(self, dead: DeadQueue, message: MessageExt, group: str) -> None:
-        """Raises `OrderedGroup` if the broker has made the message a dead letter again."""
-        _, high = await self._offsets.bounds(dead.queue, dead.address)
-        if high == dead.high:
-            return
-        page = await self._messages.read(dead.queue, dead.address, dead.high)
-        untried = (again for again in page.messages if not again.reconsume_times)  # by any consumer
-        if any(again.uniq_key == message.uniq_key for again in untried):
-            raise OrderedGroup(group)
-
-
-@dataclass(slots=True)
-class _QueueWalk:
-    """How far a send-back has come in one queue."""
-
-    queue: DeadQueue
-    messages: Walk
-    next_offset: int
-    has_left_one: bool = False  # whether it has passed a waiting or dismissed message
-
-
-@final
-class SendBack:
-    """Sends dead letters back, and yields a `SentBack` for each; the loop may end at any time.
-
-    Messages that the filter skips go on waiting. After an error or a cancellation, at most one
-    message more than those yielded was sent; `unreported` has its topic if a broker confirmed it.
-    Raises `OrderedGroup`, `BrokerRefused`, and `NoAnswer` if a message may have been sent.
-    """
-
-    def __init__(
-        self,
-        dead_letters: DeadLetters,
-        dead: DeadGroup,
-        per_s: float,
-        to: Where,
-        wanted: Filter | None,
-        *,
-        everything: bool,
-    ) -> None:
-        assert per_s > 0, "a rate is above 0"
-        self._dead_letters = dead_letters
-        self._group = dead.group
-        self._to = to
-        self._wanted = wanted
-        self._pause_s = 1 / per_s
-        self._next_at = 0.0
-        self._left = [
-            _QueueWalk(each, dead_letters.of_queue(each, everything=everything), each.place)
-            for each in dead.queues
-        ]
-        self._everything = everything
-        self._checked: set[str] = set()
-        self.unreported = ""
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> SentBack:
-        while self._left:
-            walk = self._left[0]
-            try:
-                message = await anext(walk.messages)
-            except StopAsyncIteration:
-                self._left.pop(0)
-                continue
-            # A message is waiting, dismissed, or was sent back before; the first two are dead. Only
-            # waiting ones are sent and yielded, or all three kinds with `everything`.
-            is_dead = not walk.queue.was_sent_back(message.queue_offset)
-            is_included = self._everything or walk.queue.is_waiting(message.queue_offset)
-            topic = ""
-            if is_included and (self._wanted is None or self._wanted(message)):
-                topic = await self._resend_message(walk.queue, message)
-            await self._note_passed(walk, message, is_dead=is_dead, is_sent=bool(topic))
-            self.unreported = ""
-            if is_included:
-                return SentBack(message, topic)
-        raise StopAsyncIteration
-
-    async def _note_passed(
-        self, walk: _QueueWalk, message: MessageExt, *, is_dead: bool, is_sent: bool
-    ) -> None:
-        """Record at the broker that a message was sent back, in this run or an earlier one.
-
-        - It stays dead, because it is dismissed or the filter skipped it: nothing is recorded, and
-          the committed offset stops before it for the rest of the run.
-        - No message before it has stayed dead: the committed offset moves past it.
-        - It was just sent, behind one that stayed dead: it is marked separately.
-        """
-        end = message.queue_offset + 1
-        if is_dead and not is_sent:
-            walk.has_left_one = True
-        elif not walk.has_left_one:
-            await self._dead_letters.done_with(walk.queue, message)
-        elif is_dead:
-            await self._dead_letters.mark_returned(walk.queue, walk.next_offset, end)
-        walk.next_offset = max(walk.next_offset, end)
-
-    async def _resend_message(self, queue: DeadQueue, message: MessageExt) -> str:
-        await anyio.sleep_until(self._next_at)
-        self._next_at = anyio.current_time() + self._pause_s
-        topic = await self._dead_letters.send(queue, message, self._group, self._to)
-        self.unreported = topic
-        if self._to == "retry" and queue.address not in self._checked:
-            try:
-                await self._dead_letters.check_not_dead_again(queue, message, self._group)
-            except OrderedGroup:
-                self.unreported = ""  # It is a dead letter again.
-                raise
-            self._checked.add(queue.address)
-        return topic
+        options = SendBackOptions(per_s, to, wanted, everything, limit, in_waves)
+        return SendBack(parts, dead.group, dead.queues, options)

@@ -26,7 +26,7 @@ class DeadQueue(NamedTuple):
     """One broker's dead letters of a group. All messages below offset `place` were sent back.
 
     `returned` has the later messages that were sent back too. wire/dismissals.py defines a run of
-    offsets.
+    offsets. `log_end` is where the commit log ended, or 0 at a broker that finds no repeats.
     """
 
     queue: MessageQueue
@@ -36,6 +36,7 @@ class DeadQueue(NamedTuple):
     place: int
     returned: tuple[OffsetRun, ...] = ()
     dismissed_runs: tuple[OffsetRun, ...] = ()
+    log_end: int = 0
 
     @property
     def waiting_runs(self) -> list[OffsetRun]:
@@ -88,4 +89,5 @@ async def read_dead_queue(
         place=min(max(committed, low), high),
         returned=tuple(zip(runs.begins, runs.ends, strict=False)),
         dismissed_runs=tuple(zip(runs.dismissed_begins, runs.dismissed_ends, strict=False)),
+        log_end=runs.log_end,
     )

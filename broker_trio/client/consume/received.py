@@ -8,6 +8,7 @@ from broker_trio.client.produce.message import RESERVED
 from broker_trio.model.lite import RETURNED_OFFSETS, lite_position
 from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
+    OUR_DLQ_LETTER,
     OUR_SENDER,
     PROPERTY_CLUSTER,
     PROPERTY_LITE_TOPIC,
@@ -22,7 +23,14 @@ if TYPE_CHECKING:
     from broker_trio.client.produce.codecs import Codec
 
 T = TypeVar("T")
-NOT_USERS: Final = RESERVED | {OUR_DLQ_CAUSE, OUR_SENDER, "traceparent", "tracestate", "baggage"}
+NOT_USERS: Final = RESERVED | {
+    OUR_DLQ_CAUSE,
+    OUR_DLQ_LETTER,
+    OUR_SENDER,
+    "traceparent",
+    "tracestate",
+    "baggage",
+}
 
 
 class Received:

@@ -84,18 +84,19 @@ def receipts_of(
     ids = first.offset_message_id.split(",")
     if len(ids) != len(piece):  # a broker that stored the piece as one unit
         ids = [first.offset_message_id] * len(piece)
-    return [
+    status, _, _, topic, broker_name, queue_id, first_offset, durability, _, epoch = first
+    return [  # Arguments by position take half the time.
         Receipt(
-            status=first.status,
-            message_id=message.message_id,
-            offset_message_id=ids[index],
-            topic=first.topic,
-            broker_name=first.broker_name,
-            queue_id=first.queue_id,
-            queue_offset=first.queue_offset + index,
-            durability=first.durability,
-            attempts=attempt,
-            epoch=first.epoch,
+            status,
+            message.message_id,
+            ids[index],
+            topic,
+            broker_name,
+            queue_id,
+            first_offset + index,
+            durability,
+            attempt,
+            epoch,
         )
         for index, message in enumerate(piece)
     ]

@@ -52,7 +52,7 @@ from broker_trio.model.key_queues import NEW_TOPIC_QUEUES_MAX
 from broker_trio.model.message import PROPERTY_PGROUP, PROPERTY_TRAN_MSG
 from broker_trio.model.names import TBW102
 from broker_trio.model.route import MessageQueue
-from broker_trio.wire.frames.command import Ext
+from broker_trio.wire.frames.command import Ext, Serialize
 from broker_trio.wire.headers.reply import NOT_PUSHED
 from broker_trio.wire.headers.send import REPEAT
 from broker_trio.wire.sends.forwarded import FORWARDED
@@ -353,36 +353,96 @@ class Producer:
         lite_topic: str | None,
         timeout_s: float,
     ) -> list[Receipt]:
-        body = body_of(piece)
+        carry = partial(self._send_many, piece, body_of(piece))
+        return await self.deliveries.deliver(
+            topic, carry, timeout_s, ordering_key, queue, lite_topic
+        )
+
+    async def _send_many(
+        self,
+        piece: Sequence[OutgoingMessage],
+        body: bytes,
+        address: str,
+        queue: MessageQueue,
+        within_s: float,
+        attempt: int,
+        is_repeat: bool,
+    ) -> list[Receipt]:
+        header = self._make_header(queue, "", 0) | {"m": True}
+        del header["i"]  # Each message has its properties in the body.
+        if is_repeat:
+            header[REPEAT] = True
+        response = await self._session.calls.ask(
+            address,
+            RequestCode.SEND_BATCH_MESSAGE,
+            header,
+            body,
+            accept=STORED,
+            within_s=within_s,
+        )
+        if FORWARDED in response.ext:
+            self.deliveries.masters.search(queue.topic)
+        receipts = receipts_of(response, piece, queue, attempt)
+        if (traces := self._session.traces) is not None:
+            for message, receipt in zip(piece, receipts, strict=True):
+                traces.sent(message, receipt, address, response, int(header[_BORN_MS]))
+        if response.code:
+            raise NotDurable(receipts)
+        return receipts
+
+    async def send_together(
+        self,
+        topic: str,
+        bodies: Sequence[bytes],
+        *,
+        tag: str,
+        keys: Sequence[str],
+        lite_topic: str | None,
+    ) -> list[Receipt]:
+        """Store the bodies in their order, in one request unless it must be repeated.
+
+        Unlike a piece of `send_batch`, they are repeated one by one. A failover may have left the
+        new master with a part of them, which it would not take for a copy of the whole batch.
+
+        Raises as `send` does, or `BatchFailed` if some have a receipt, which may be incomplete.
+        """
+        marks = _NO_MARKS if lite_topic is None else describe_lite_topic(lite_topic)
+        confirmed: list[Receipt] = []
+        incomplete: dict[str, Receipt] = {}  # The key is the message id.
 
         async def carry(
             address: str, queue: MessageQueue, within_s: float, attempt: int, is_repeat: bool
         ) -> list[Receipt]:
-            header = self._make_header(queue, "", 0) | {"m": True}
-            del header["i"]  # Each message has its properties in the body.
-            if is_repeat:
-                header[REPEAT] = True
-            response = await self._session.calls.ask(
-                address,
-                RequestCode.SEND_BATCH_MESSAGE,
-                header,
-                body,
-                accept=STORED,
-                within_s=within_s,
-            )
-            if FORWARDED in response.ext:
-                self.deliveries.masters.search(topic)
-            receipts = receipts_of(response, piece, queue, attempt)
-            if (traces := self._session.traces) is not None:
-                for message, receipt in zip(piece, receipts, strict=True):
-                    traces.sent(message, receipt, address, response, int(header[_BORN_MS]))
-            if response.code:
-                raise NotDurable(receipts)
-            return receipts
+            rest = messages[len(confirmed) :]
+            how = (address, queue, within_s, attempt, is_repeat)
+            # Only our brokers are known to read the lite topic of a message inside a batch.
+            is_ours = self._session.remoting.spoken(address) is Serialize.CBOR
+            try:
+                if not is_repeat and (is_ours or lite_topic is None):
+                    return confirmed + await self._send_many(rest, body_of(rest), *how)
+                for message in rest:
+                    confirmed.append(await self._send_one(message, *how))  # noqa: PERF401
+            except NotDurable as error:
+                incomplete.update((receipt.message_id, receipt) for receipt in error.receipts)
+                raise
+            return confirmed
 
-        return await self.deliveries.deliver(
-            topic, carry, timeout_s, ordering_key, queue, lite_topic
-        )
+        with self._span(topic, None, len(bodies)) as traced:
+            carried = {**traced, **marks}
+            messages = [
+                self._encode_message(
+                    topic, body, self._ids.next(), carried, tag, keys, batched=True
+                )
+                for body in bodies
+            ]
+            timeout_s = self._options.send_timeout_s
+            try:
+                return await self.deliveries.deliver(topic, carry, timeout_s, lite_topic=lite_topic)
+            except ClientError as error:
+                if not confirmed and not incomplete:
+                    raise
+                others = [incomplete.get(one.message_id) for one in messages[len(confirmed) :]]
+                raise BatchFailed([*confirmed, *others], error) from error
 
     async def send_request(
         self,

@@ -15,6 +15,7 @@ from broker_trio.client.admin.dead_letters import DeadGroup, cause_of, classify_
 from broker_trio.client.admin.dead_queue import read_dead_queue
 from broker_trio.client.admin.letter_locks import LettersLocked, lock_letters
 from broker_trio.client.admin.partial import report_problems
+from broker_trio.client.admin.send_back import SentBack
 from broker_trio.client.causes import mask_cause
 from broker_trio.model.message import MessageExt
 from broker_trio.model.plurals import counted
@@ -218,7 +219,7 @@ async def _refuse_if_changed(cluster: Cluster, dead: DeadGroup) -> None:
     for planned in dead.queues:
         offsets = cluster.admin.offsets
         now = await read_dead_queue(cluster.calls, offsets, planned.queue, planned.address)
-        if now._replace(low=planned.low, high=planned.high) != planned:
+        if now._replace(low=planned.low, high=planned.high, log_end=planned.log_end) != planned:
             text = "some of them have been dismissed or sent back since this plan"
             raise SafetyRefusal(text, "plan it again")
 
@@ -230,20 +231,27 @@ async def _send_all(
     dead_letters = cluster.admin.dead_letters
     fits = filter_of(request.letters, await dead_letters.attempts_max(request.group))
     sending = dead_letters.send_back(
-        plan.dead, per_s=request.per_s, to=request.to, wanted=fits, everything=request.everything
+        plan.dead,
+        per_s=request.per_s,
+        to=request.to,
+        wanted=fits,
+        everything=request.everything,
+        limit=request.limit,
+        in_waves=True,
     )
+
+    def count(each: SentBack) -> None:
+        tally.passed += not each.topic and not request.ids
+        if each.topic:
+            tally.sent[each.topic] += 1
+            advance()
+
     try:
         async for each in sending:
-            tally.passed += not each.topic and not request.ids
-            if each.topic:
-                tally.sent[each.topic] += 1
-                advance()
-            if tally.sent.total() == request.limit:
-                return
+            count(each)
     finally:
-        if sending.unreported:
-            tally.sent[sending.unreported] += 1
-            advance()
+        for each in sending.unreported:
+            count(each)
 
 
 def filter_of(wanted: LetterFilter, attempts: int) -> Callable[[MessageExt], bool] | None:

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from broker_trio.client.admin.accounts.accounts import NoSuchAccount
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.dead_letters import OrderedGroup
 from broker_trio.client.admin.groups import listed_in
 from broker_trio.client.admin.partial import allow_partial
 from broker_trio.client.admin.problems import (
@@ -24,6 +23,7 @@ from broker_trio.client.admin.problems import (
     listed,
 )
 from broker_trio.client.admin.route_cause import ask_why
+from broker_trio.client.admin.send_back import OrderedGroup
 from broker_trio.client.errors import (
     BrokerRefused,
     ClientError,

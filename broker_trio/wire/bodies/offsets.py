@@ -68,12 +68,15 @@ class ReturnedRuns(msgspec.Struct, frozen=True):
     A master sends it to an admin client that reads the state of a dead-letter queue. The runs are
     dead letters that an operator has sent back to their group, or has dismissed
     (wire/dismissals.py). A dismissed run may include letters that were sent back, before or since.
+
+    `log_end` is the end of the commit log. A master that leaves it out finds no repeats of sends.
     """
 
     begins: list[int] = []
     ends: list[int] = []
     dismissed_begins: list[int] = []
     dismissed_ends: list[int] = []
+    log_end: int = 0
 
 
 class RemovedCopies(msgspec.Struct, frozen=True, rename="camel"):

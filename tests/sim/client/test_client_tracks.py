@@ -4,8 +4,8 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from broker_trio.client.admin.dead_letters import Where
 from broker_trio.client.admin.partial import allow_partial
+from broker_trio.client.admin.send_back import Where
 from broker_trio.client.connect import Client
 from broker_trio.client.produce.receipt import Receipt
 from broker_trio.model.codes import RequestCode

@@ -9,7 +9,7 @@ import pytest
 
 from broker_trio.cli.common.cluster_options import NetworkAccess
 from broker_trio.cli.common.exits import CommandFailed
-from broker_trio.cli.produce.command import SendTally
+from broker_trio.cli.produce.tally import SendTally
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import MessageExt, SysFlag

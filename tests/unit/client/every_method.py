@@ -35,13 +35,6 @@ QUEUE = MessageQueue(TOPIC, "broker-a", 0)
 LONG_AGO = datetime(2000, 1, 1, tzinfo=UTC)
 NO_STEPS = PairPlan(command="promote", broker_name="broker-a", target="", safety_checks=[])
 """The test kit's broker is not part of a pair, and would refuse any step."""
-INNER = {
-    "DeadLetters.send",
-    "DeadLetters.done_with",
-    "DeadLetters.mark_returned",
-    "DeadLetters.check_not_dead_again",
-}
-"""Steps of `send_back`, which is in the table."""
 
 Call = Callable[["Scene"], Awaitable[object]]
 
@@ -367,7 +360,7 @@ def public_methods(mq: Client) -> set[str]:
         for part in parts
         for name, method in inspect.getmembers(type(part), inspect.iscoroutinefunction)
         if not name.startswith("_")
-    } - INNER
+    }
 
 
 async def outcome(call: Call, scene: Scene) -> ClientError | None:

@@ -9,8 +9,8 @@ from datetime import datetime
 import pytest
 
 from broker_trio.cli.common import confirmation
-from broker_trio.client.admin.dead_letters import OrderedGroup
 from broker_trio.client.admin.problems import DoneInPart
+from broker_trio.client.admin.send_back import OrderedGroup
 from broker_trio.client.errors import NoAnswer, Unreachable
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget

@@ -48,6 +48,22 @@ def test_line_that_stays_incomplete_has_a_receipt_and_an_unknown_outcome(cluster
     assert not rejected.exists()
 
 
+def test_each_line_of_a_batch_that_stays_incomplete_has_its_receipt(cluster, run):
+    store = cluster._store
+
+    def store_late_from_first_batch(name, command):
+        response = store(name, command)
+        if len(cluster.stored) > 32:
+            response.code = ResponseCode.FLUSH_SLAVE_TIMEOUT
+        return response
+
+    cluster._store = store_late_from_first_batch
+    result = run("produce", "orders", "--json", "--deadline", "0.05", stdin="a\n" * 34, code=5)
+    statuses = [json.loads(line)["status"] for line in result.stdout.splitlines()]
+    assert statuses == ["SUCCESS"] * 32 + ["FLUSH_SLAVE_TIMEOUT"] * 2
+    assert "unknown: lines 33 to 34: " in result.stderr
+
+
 @pytest.mark.parametrize(("flags", "code"), [((), 5), (("--resend-unknown",), 0)])
 def test_line_without_a_response_is_sent_again_only_on_request(cluster, run, flags, code):
     respond, closed = cluster.respond, []

@@ -1,15 +1,19 @@
 """What becomes a message of standard input: line ends, marks, empty and endless lines."""
 
 import itertools
+import os
 from pathlib import Path
 
 import pytest
+import trio
 
-from broker_trio.cli.produce.command import SendTally
+from broker_trio.cli.produce.command import send_stdin
 from broker_trio.cli.produce.stdin_lines import LINE_BYTES_MAX, InputLine, LongLine, lines_of
+from broker_trio.cli.produce.tally import SendTally
+from broker_trio.model.codes import ResponseCode
 from broker_trio.ops.errors import Failure
 from tests.unit.cli.commands import Run
-from tests.unit.cli.fake_cluster import FakeCluster
+from tests.unit.cli.fake_cluster import BROKER, FakeCluster
 
 
 async def lines(*chunks: bytes) -> list[InputLine | LongLine]:
@@ -92,15 +96,24 @@ def test_a_line_that_is_too_long_is_kept_and_the_next_ones_are_sent(
     assert bodies == [b"four", b"one"]
 
 
-def test_lines_refused_meanwhile_stand_behind_a_long_one(tmp_path: Path) -> None:
-    """A long line comes in parts, while other senders learn that theirs was not stored."""
+def test_rejected_lines_keep_their_order_around_a_long_one(
+    run: Run, cluster: FakeCluster, tmp_path: Path
+) -> None:
+    """A long line comes in parts, while the lines before it wait for further senders."""
+    cluster.mood[BROKER] = ResponseCode.MESSAGE_ILLEGAL
+    rejected = tmp_path / "rejected"
+    stdin = f"one\n{'x' * 5_000_000}\nthree\n"
+    run("produce", "orders", "--senders", "2", "--rejected", str(rejected), stdin=stdin, code=1)
+    assert rejected.read_text() == stdin
+
+
+def test_a_long_line_that_is_interrupted_gets_an_end(tmp_path: Path) -> None:
     tally = SendTally(tmp_path / "rejected")
     tally.refuse(LongLine(1, b"lo", 2, ended=False))
-    tally.note(InputLine(2, b"two"), ValueError("no"), Failure("no"))  # type: ignore[arg-type]
     tally.refuse(LongLine(1, b"ng", 4, ended=True))
-    tally.refuse(LongLine(3, b"cut", 3, ended=False))
+    tally.refuse(LongLine(2, b"cut", 3, ended=False))
     tally.close()
-    assert (tmp_path / "rejected").read_bytes() == b"long\ntwo\ncut\n"
+    assert (tmp_path / "rejected").read_bytes() == b"long\ncut\n"
 
 
 def test_a_file_or_text_as_an_argument_gets_the_right_command(run: Run) -> None:
@@ -108,3 +121,32 @@ def test_a_file_or_text_as_an_argument_gets_the_right_command(run: Run) -> None:
     ended = run("produce", "orders", "my file.txt", code=2)
     assert "broker-trio produce orders < 'my file.txt'" in ended.stderr
     assert "broker-trio message send orders 'my file.txt'" in ended.stderr
+
+
+async def test_a_line_leaves_before_the_next_is_typed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also where its wave has room for more."""
+    reading, writing = os.pipe()
+    sent: list[bytes] = []
+
+    class Typist:
+        """Takes the place of a `LineSender`, and types a line once the one before has left."""
+
+        def __init__(self) -> None:
+            self.waiting: list[bytes] = []
+
+        async def add(self, line: InputLine) -> None:
+            self.waiting.append(line.body)
+
+        async def flush(self) -> None:
+            sent.extend(self.waiting)
+            if self.waiting == [b"one"]:
+                os.write(writing, b"two\n")
+            elif self.waiting:
+                os.close(writing)
+            self.waiting.clear()
+
+    os.write(writing, b"one\n")
+    with os.fdopen(reading) as stdin, trio.fail_after(10):
+        monkeypatch.setattr("sys.stdin", stdin)
+        await send_stdin(Typist())  # type: ignore[arg-type]
+    assert sent == [b"one", b"two"]

@@ -276,19 +276,21 @@ def test_a_failed_send_adds_no_duplicate(cluster, tmp_path, monkeypatch, topic, 
     request_send = sending.CopySender._request_send
 
     async def fail_once(*arguments):
-        if is_stored or not errors:
+        is_failing = bool(errors) and len(arguments[-1]) > 1  # The first waves have no batch.
+        failure = errors.pop() if is_failing else None
+        if is_stored or not failure:
             await request_send(*arguments)
-        if errors:
-            raise errors.pop()
+        if failure:
+            raise failure
 
     monkeypatch.setattr(sending.CopySender, "_request_send", fail_once)
-    monkeypatch.setattr(sending, "WAITING_MAX", 10)
-    monkeypatch.setattr(sending, "RETRY_S", 0)
+    monkeypatch.setattr("broker_trio.client.produce.waves.RETRY_S", 0)
     save_numbers(tmp_path, topic, 30)
     if is_stored:
         cluster.run("topic", "replay", topic, code=5)
     cluster.run("topic", "replay", topic)
     assert_numbers(cluster, topic, 30)
+    assert not errors
 
 
 def test_progress_is_logged_without_a_terminal(cluster, tmp_path, monkeypatch):

@@ -1,6 +1,6 @@
 """Makes dead letters, and lists them."""
 
-from broker_trio.client.admin.dead_letters import SentBack
+from broker_trio.client.admin.send_back import SentBack
 from broker_trio.model.group import SubscriptionGroupConfig
 from tests.unit.client.admin.cluster import Running
 

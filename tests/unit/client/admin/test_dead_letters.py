@@ -4,8 +4,9 @@ import pytest
 import trio
 
 from broker_trio.broker.produce import send_back
-from broker_trio.client.admin.dead_letters import OrderedGroup, cause_of
+from broker_trio.client.admin.dead_letters import cause_of
 from broker_trio.client.admin.problems import NoSuchGroup
+from broker_trio.client.admin.send_back import OrderedGroup
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
