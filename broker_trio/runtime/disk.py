@@ -40,6 +40,7 @@ from broker_trio.model.errors import NO_SPACE
 from broker_trio.runtime.database import Database
 from broker_trio.runtime.fsync_thread import FsyncThread
 from broker_trio.runtime.host import can_sync_file_system, sync_file_system
+from broker_trio.runtime.page_cache import CacheReader
 from broker_trio.runtime.paths import ancestors, check_directory, check_path, parent_of
 from broker_trio.runtime.real_file import RealFile, Threads, write_parts
 from broker_trio.runtime.seams import Buffer, File, FsyncWorker, Stat, Usage
@@ -146,9 +147,6 @@ class RealDisk:
         The kernel refuses an unsupported flag before it reads. EAGAIN means that the read would
         have waited, so the flag works.
         """
-        flag = getattr(os, "RWF_NOWAIT", None)
-        if flag is None:
-            return False
         path = os.path.join(self._root, f".nowait-{os.getpid()}")
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
@@ -159,7 +157,7 @@ class RealDisk:
             raise
         try:
             os.unlink(path)
-            os.preadv(descriptor, [bytearray(1)], 0, flag)
+            CacheReader(1).read(descriptor, 0, 1)
         except OSError as error:
             if error.errno in {errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL}:
                 return False

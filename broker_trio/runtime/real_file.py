@@ -2,8 +2,7 @@
 
 Writes loop until complete: the kernel may take fewer bytes than it was given (a signal, a full
 disk, the 2 GiB limit of one call), and an unnoticed short write would be a hole in the commit log.
-Reads loop as well: RWF_NOWAIT returns the cached head of a range whose tail is not cached, and the
-caller must not take such a short read for the end of the file.
+Reads loop as well, because the caller must not take a short read for the end of the file.
 
 Worker threads use a duplicate of the descriptor, made under the file's lock. So
 `close` on the event loop cannot close a descriptor that a thread uses, nor can its number be reused
@@ -20,12 +19,12 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.runtime.page_cache import CacheReader
 from broker_trio.runtime.seams import Buffer
 
 PARTS_MAX: Final = 1024  # IOV_MAX of Linux and macOS
 SCRATCH_BYTES: Final = 512 << 10  # twice the largest pull reply; larger reads allocate
 HOT_WINDOW_BYTES: Final = 4 << 20  # see disk.py: bytes appended last, which are surely cached
-RWF_NOWAIT: Final = getattr(os, "RWF_NOWAIT", 0)
 O_DIRECT: Final = getattr(os, "O_DIRECT", 0)
 DIRECT_BLOCK_BYTES: Final = 4096  # O_DIRECT reads whole sectors, of 512 or 4,096 bytes
 _of_thread: Final = threading.local()
@@ -44,7 +43,7 @@ class Threads:
         self.read = trio.CapacityLimiter(16)
         self.metadata = trio.CapacityLimiter(4)
         # One buffer is enough for read_at_nowait: it runs on the event loop and never awaits.
-        self.scratch = memoryview(bytearray(SCRATCH_BYTES))
+        self.cache_reader = CacheReader(SCRATCH_BYTES)
 
 
 def write_parts(descriptor: int, parts: Sequence[Buffer], at: int) -> int:
@@ -192,23 +191,17 @@ class RealFile:
         """
         if not self._nowait:
             return self._read_hot_window(position, size)
-        buffer = self._threads.scratch
+        reader = self._threads.cache_reader
         if size > SCRATCH_BYTES:
             size = max(0, min(size, self.size() - position))
-            buffer = memoryview(bytearray(size))
-        done = 0
+            reader = CacheReader(size)
         try:
-            while done < size:
-                more = os.preadv(self._descriptor, [buffer[done:size]], position + done, RWF_NOWAIT)
-                if more == 0:
-                    break
-                done += more
+            return reader.read(self._descriptor, position, size)
         except BlockingIOError:
             raise trio.WouldBlock from None
         except OSError as error:
             error.filename = self.full_path
             raise
-        return buffer[:done].tobytes()
 
     def _read_hot_window(self, position: int, size: int) -> bytes:
         end = min(position + size, self.size())

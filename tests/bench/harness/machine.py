@@ -65,6 +65,5 @@ def describe() -> str:
         f"Version {__version__} on {len(os.sched_getaffinity(0))} cores "
         f"({model[1] if model else platform.machine()}), {memory_gib:.0f} GiB, "
         f"Linux {platform.release().partition('-')[0]}, Python {platform.python_version()} "
-        f"{'without' if WHY_MISSING else 'with'} the C module"
-        f"{'' if hasattr(os, 'RWF_NOWAIT') else ', and without `RWF_NOWAIT`'}."
+        f"{'without' if WHY_MISSING else 'with'} the C module."
     )

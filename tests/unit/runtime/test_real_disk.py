@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -37,7 +38,7 @@ def without_nowait(tmp_path: Path) -> RealDisk:
 def tells_cold_pages(disk: RealDisk) -> None:
     """A skip inside a Trio test would lose its reason, which CI checks."""
     if not disk.nowait_supported:
-        pytest.skip("does not apply: this Python or file system cannot tell cold pages")
+        pytest.skip("does not apply: this file system cannot tell cold pages")
 
 
 def drop_from_cache(path: Path) -> None:
@@ -113,6 +114,17 @@ async def test_device_read_falls_back_only_if_direct_io_is_refused(
     assert await file.read_device_at(1, 9) == b"bc"
     with pytest.raises(OSError, match=r"Input/output error.*log"):
         await file.read_device_at(1, 9)
+
+
+@pytest.mark.skipif(not shutil.which("findmnt"), reason="does not apply: not Linux")
+def test_old_messages_need_no_thread_in_a_portable_build_of_python(tmp_path, monkeypatch):
+    command = ["findmnt", "--noheadings", "--output=FSTYPE", "--target", tmp_path]
+    if subprocess.check_output(command, text=True).split()[-1] not in ("ext4", "xfs"):
+        pytest.skip("does not apply: this file system may be unable to tell cold pages")
+    monkeypatch.delattr(os, "RWF_NOWAIT", raising=False)
+    (tmp_path / "log").write_bytes(b"abcdef")
+    with closing(RealDisk(str(tmp_path))) as disk, closing(disk.open("log")) as file:
+        assert file.read_at_nowait(2, 9) == b"cdef"
 
 
 def test_the_probe_leaves_nothing_behind(disk: RealDisk) -> None:
