@@ -4,6 +4,7 @@ Importing this module costs as much as importing Click, so that completion and `
 once. Trio, Rich and the servers are imported by the command that needs them.
 """
 
+import atexit
 import errno
 import functools
 import gc
@@ -17,6 +18,7 @@ from broker_trio import __version__
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.cli.common.text_arguments import take_text_alone
+from broker_trio.cli.lazy_imports import make_imports_lazy
 from broker_trio.cli.suggestions import suggest
 from broker_trio.model.errors import ConfigError
 from broker_trio.ops.errors import Failure, sole_error
@@ -124,6 +126,13 @@ HIDDEN: Final = frozenset(
     }
 )  # fmt: skip
 """Commands that work and are in the reference, but that no help, suggestion or completion names."""
+LAZY: Final = frozenset(
+    {*SECTIONS["Every day"], *SECTIONS["Messages and clients"], *SECTIONS["Failures and repair"]}
+    | {"record-run", "canary"}  # The canary would keep 10 MB of modules that it never uses.
+)
+"""Commands whose imports are lazy. No server or measurement may stall for a late import."""
+NOT_LAZY: Final = frozenset({"up", "backup ship", "backup drill"})
+"""The exceptions among `LAZY`, which run for long."""
 
 
 @final
@@ -244,11 +253,20 @@ def _load_without_collecting(name: str) -> None:
     gc.enable()
 
 
+def _prepare(words: list[str]) -> None:
+    """Import the command with which these words begin, as cheaply as its kind allows."""
+    if words[0] in LAZY and NOT_LAZY.isdisjoint({words[0], " ".join(words[:2])}):
+        make_imports_lazy()
+        # Most modules then come after the freeze below, and the exit would search them in vain.
+        atexit.register(gc.freeze)
+    _load_without_collecting(words[0])
+
+
 def main() -> None:
     """The entry point of the package."""
     streams.open_streams()
     if sys.argv[1:] and sys.argv[1] in COMMANDS:
-        _load_without_collecting(sys.argv[1])
+        _prepare(sys.argv[1:])
     try:
         cli(prog_name="broker-trio")
     except SystemExit as ending:

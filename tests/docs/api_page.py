@@ -23,6 +23,7 @@ from broker_trio.client.admin.admin import Admin
 from broker_trio.client.consume.batches import Batch
 from broker_trio.client.consume.options import ConsumerOptions
 from broker_trio.client.consume.pull import Pull, Puller
+from tests.admin_parts import list_parts
 from tests.docs.markdown import codes, items, page_of, paragraphs, prose
 
 INTRODUCTION = """\
@@ -252,9 +253,7 @@ def page() -> str:
         "Test fixtures: `broker_trio.testing`": exported(broker_trio.testing),
     }  # fmt: skip
     admin = {
-        f"admin.{name}": type(part)
-        for name, part in vars(Admin(Mock(), Mock())).items()
-        if not name.startswith("_")
+        f"admin.{name}": type(part) for name, part in list_parts(Admin(Mock(), Mock())).items()
     }
     everything = chain(*subjects.values(), admin.values())
     common = common_types(node for each in everything for node in functions_of(each))

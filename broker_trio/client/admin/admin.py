@@ -14,6 +14,7 @@ may be repeated. An answer that would lack a broker raises, unless the caller al
 partial.py.
 """
 
+from functools import cached_property
 from typing import final
 
 from broker_trio.client.admin.accounts.accounts import Accounts
@@ -39,29 +40,78 @@ from broker_trio.client.routes.nameservers import Nameservers
 class Admin:
     """Administers one cluster; each attribute is one subject."""
 
+    # Each part is made at its first use, so that a command imports only those that it needs.
+
     def __init__(self, calls: Calls, nameservers: Nameservers) -> None:
-        self.brokers = Brokers(nameservers)
-        self.topics = Topics(calls, nameservers, self.brokers)
-        self.offsets = Offsets(calls, nameservers, self.brokers)
-        self.groups = Groups(calls, self.brokers, self.offsets)
-        self.lite = LiteAdmin(calls, self.brokers, self.topics, self.groups)
-        self.messages = Messages(calls, self.brokers, self.offsets)
-        self.statistics = Statistics(calls, nameservers, self.brokers)
-        self.transactions = Transactions(calls, self.brokers)
-        self.dead_letters = DeadLetters(
-            calls,
-            nameservers,
+        self._calls = calls
+        self._nameservers = nameservers
+
+    @cached_property
+    def brokers(self) -> Brokers:
+        return Brokers(self._nameservers)
+
+    @cached_property
+    def topics(self) -> Topics:
+        return Topics(self._calls, self._nameservers, self.brokers)
+
+    @cached_property
+    def offsets(self) -> Offsets:
+        return Offsets(self._calls, self._nameservers, self.brokers)
+
+    @cached_property
+    def groups(self) -> Groups:
+        return Groups(self._calls, self.brokers, self.offsets)
+
+    @cached_property
+    def lite(self) -> LiteAdmin:
+        return LiteAdmin(self._calls, self.brokers, self.topics, self.groups)
+
+    @cached_property
+    def messages(self) -> Messages:
+        return Messages(self._calls, self.brokers, self.offsets)
+
+    @cached_property
+    def statistics(self) -> Statistics:
+        return Statistics(self._calls, self._nameservers, self.brokers)
+
+    @cached_property
+    def transactions(self) -> Transactions:
+        return Transactions(self._calls, self.brokers)
+
+    @cached_property
+    def dead_letters(self) -> DeadLetters:
+        return DeadLetters(
+            self._calls,
+            self._nameservers,
             self.brokers,
             self.topics,
             self.groups,
             self.offsets,
             self.messages,
         )
-        self.connections = Connections(
-            calls, self.brokers, self.offsets, self.messages, self.dead_letters
+
+    @cached_property
+    def connections(self) -> Connections:
+        return Connections(
+            self._calls, self.brokers, self.offsets, self.messages, self.dead_letters
         )
-        self.timers = Timers(calls, self.brokers)
-        self.stores = Stores(calls)
-        self.hosts = Hosts(calls, nameservers)
-        self.pairs = Pairs(calls, nameservers)
-        self.accounts = Accounts(calls, nameservers)
+
+    @cached_property
+    def timers(self) -> Timers:
+        return Timers(self._calls, self.brokers)
+
+    @cached_property
+    def stores(self) -> Stores:
+        return Stores(self._calls)
+
+    @cached_property
+    def hosts(self) -> Hosts:
+        return Hosts(self._calls, self._nameservers)
+
+    @cached_property
+    def pairs(self) -> Pairs:
+        return Pairs(self._calls, self._nameservers)
+
+    @cached_property
+    def accounts(self) -> Accounts:
+        return Accounts(self._calls, self._nameservers)

@@ -5,6 +5,7 @@ import sys
 
 import pytest
 
+from tests.ports import take_port
 from tests.tls_files import RealFiles
 
 pytestmark = pytest.mark.medium
@@ -85,3 +86,70 @@ def test_commands_of_the_playbooks_import_nothing_large_that_they_do_not_use(
     imported = set((tmp_path / "modules").read_text().split())
     assert "broker_trio.remoting.tls.network" in imported
     assert imported & UNUSED == set()
+
+
+NOT_FOR_SMALL_COMMANDS = {
+    "asyncio",
+    "sqlite3",
+    "structlog",
+    "broker_trio.broker",
+    "broker_trio.store",
+    "broker_trio.client.admin.dead_letters",
+    "broker_trio.client.consume",
+    "broker_trio.client.produce",
+    "broker_trio.ops.replay",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="does not apply: imports cannot be lazy")
+@pytest.mark.parametrize(
+    ("command", "output", "unused"),
+    [
+        ("topic list --system", "TBW102", {"rich", "broker_trio.client.admin.pairs.pairs"}),
+        (
+            "pair status broker-a --json",
+            "no part of a pair",
+            {"rich", "broker_trio.client.admin.topics"},
+        ),
+    ],
+)
+def test_small_commands_import_only_what_they_use(
+    rocketmq_threaded, tmp_path, command: str, output: str, unused: set[str]
+) -> None:
+    words = [sys.executable, "-c", ON_A_HOST, *command.split(), "-n", rocketmq_threaded.nameserver]
+    done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert output in done.stdout, done.stderr
+    imported = set((tmp_path / "modules").read_text().split())
+    assert imported & (NOT_FOR_SMALL_COMMANDS | unused) == set()
+
+
+def test_generated_code_can_import_in_a_lazy_command() -> None:
+    program = "import broker_trio.cli.lazy_imports as lazy; lazy.make_imports_lazy()\n"
+    program += "exec('import click', {})"
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+WITHOUT_AN_EXTRA = """
+import sys
+sys.modules[sys.argv.pop(1)] = None
+from broker_trio.cli.main import main
+main()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("package", ["obstore", "certifi", "cryptography"])
+def test_lazy_command_names_the_extra_that_it_lacks(tmp_path, package: str) -> None:
+    settings = tmp_path / "bucket.toml"
+    settings.write_text(
+        f'endpoint = "https://127.0.0.1:{take_port()}"\nbucket = "backups"\nprefix = "p"\n'
+        f'access_key = "a"\nsecret_key = "s"\nencryption_key = "{"ab" * 32}"\n'
+    )
+    settings.chmod(0o600)
+    words = [sys.executable, "-c", WITHOUT_AN_EXTRA, package, "backup", "list"]
+    done = subprocess.run(
+        [*words, "--backups", settings], capture_output=True, text=True, check=False
+    )
+    assert "Traceback" not in done.stderr
+    assert "install" in done.stderr

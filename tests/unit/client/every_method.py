@@ -29,6 +29,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.testing import RocketMQ
 from broker_trio.wire.integrity import VerifyRequest
 from broker_trio.wire.pop.headers import FROM_FIRST, PopMessageRequestHeader
+from tests.admin_parts import list_parts
 
 TOPIC, GROUP = "orders", "billing"
 QUEUE = MessageQueue(TOPIC, "broker-a", 0)
@@ -354,7 +355,7 @@ METHODS: dict[str, Call] = {
 
 def public_methods(mq: Client) -> set[str]:
     """Every awaitable method of the client, its puller and the parts of its admin client."""
-    parts = [*vars(mq.admin).values(), mq.pull(GROUP), mq]
+    parts = [*list_parts(mq.admin).values(), mq.pull(GROUP), mq]
     return {
         f"{type(part).__name__}.{name}"
         for part in parts

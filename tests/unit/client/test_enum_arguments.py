@@ -37,6 +37,7 @@ from broker_trio.testing import Options, RocketMQ
 from broker_trio.testing.simulated import open_simulated, run_in_virtual_time
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.worker import Worker
+from tests.admin_parts import list_parts
 
 from .every_method import METHODS, QUEUE, TOPIC, Scene
 
@@ -178,7 +179,7 @@ def record_requests(change):
             given |= {"instance_name": "api", "send_timeout_s": 9.5, "batch_messages_max": 7}
             options = rocketmq.machines.client_options() | {n: change(given[n]) for n in given}
             async with connect(change(rocketmq.nameservers), **options) as mq:
-                parts = map(type, vars(mq.admin).values())
+                parts = map(type, list_parts(mq.admin).values())
                 for owner in (Client, Puller, Subscription, LiteSubscription, Delivered, *parts):
                     disguise_calls(patch, owner, change)
                 disguise_calls(patch, Worker, change)
