@@ -123,6 +123,15 @@ def test_a_master_that_must_keep_two_copies_refuses_sends() -> None:
     assert (advice.kind, "sends are refused" in advice.text) == ("degrade", True)
 
 
+@pytest.mark.parametrize(("obstacle", "needs_command"), [("", False), ("no majority", True)])
+def test_a_replacement_is_waited_for_only_if_nothing_prevents_it(
+    obstacle: str, needs_command: bool
+) -> None:
+    failover = replace(ACTIVE, may_degrade=False, obstacle=obstacle)
+    seen = CASES["slave cut off"]._replace(would="replace").with_failover(failover)
+    assert (verdict(seen).instruction.kind == "degrade") is needs_command
+
+
 def test_a_slave_that_is_barred_or_asynchronous_must_be_promoted() -> None:
     barred = CASES["master down"].with_failover(replace(ACTIVE, barred_ms=50_000))
     one_copy = replace(BOTH, min=1)
