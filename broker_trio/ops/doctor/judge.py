@@ -335,16 +335,16 @@ def page_cache(brokers: list[BrokerSeen]) -> Iterator[Finding]:
 
 
 def nowait_of(label: str, *, supported: bool) -> Finding:
-    """Judge whether one broker can read its store with RWF_NOWAIT."""
+    """Judge whether one store's file system supports RWF_NOWAIT."""
     if supported:
         return Finding("ok", "page cache", label, "RWF_NOWAIT is supported")
     return Finding(
         "warn",
         "page cache",
         label,
-        "its file system (tmpfs, overlayfs) or its build of Python (conda-forge's) has no "
-        "RWF_NOWAIT: reads of older messages cost a thread switch each",
-        "put its data directory on ext4 or XFS, and run it with the system's own Python",
+        "its file system has no RWF_NOWAIT (tmpfs, overlayfs): reads of older messages cost a "
+        "thread switch each",
+        "put its data directory on its own ext4 or XFS file system",
     )
 
 
