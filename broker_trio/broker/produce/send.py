@@ -51,13 +51,14 @@ from broker_trio.remoting.dispatch import (
 )
 from broker_trio.runtime.seams import Entropy
 from broker_trio.store.batches import message_ids
-from broker_trio.store.log.appender import Appender
+from broker_trio.store.log.appender import AppendedBurst, Appender
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.access.rights import send_message
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.records.batch import BatchItem, decode_batch, encode_batch
 from broker_trio.wire.records.burst_records import BurstMessages
 from broker_trio.wire.records.properties import find_property
+from broker_trio.wire.sends.born_times import decode_born_times
 from broker_trio.wire.sends.reply import ReplyValues
 
 SEND_HEADERS: Final[dict[RequestCode, type[SendMessageRequestHeader]]] = {
@@ -219,7 +220,11 @@ class Send:
         try:
             if header.batch:
                 self._refuse_transaction_bits(header)
-                stored = self._append_batch(target, draft, appender)
+                takes_letters = target.is_retry and len(topic) <= BATCH_TOPIC_BYTES_MAX
+                if takes_letters and (born_times := decode_born_times(header.properties)):
+                    stored = self._append_letters(request, target, draft, born_times, appender)
+                else:
+                    stored = self._append_batch(target, draft, appender)
             else:
                 stored = self._append_message(request, target, draft, header, appender)
         # In both cases nothing is stored yet, and the send is handled again after a wait.
@@ -445,18 +450,30 @@ class Send:
             remark = "all messages of a batch must have the same lite topic, or none"
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
         self.waiting.check_turn((draft.topic, name))
-        messages = BurstMessages(
-            topics=(draft.topic,) * len(items),
-            queue_ids=(draft.queue_id,) * len(items),
-            flags=tuple(item.flag for item, _ in items),
-            sys_flags=(draft.sys_flag,) * len(items),
-            born_timestamps_ms=(draft.born_timestamp_ms,) * len(items),
-            born_hosts=(draft.born_host,) * len(items),
-            bodies=tuple(item.body for item, _ in items),
-            properties=tuple(scanned.stored for _, scanned in items),
-            tags_codes=tuple(scanned.tags_code for _, scanned in items),
-        )
+        messages = _to_burst(draft, items, [draft.born_timestamp_ms] * len(items))
         appended = self._store.lite_writer.append_burst(appender, messages, name)
+        return self._describe_burst(draft, items, appended)
+
+    def _append_letters(
+        self,
+        request: Request,
+        target: SendTarget,
+        draft: Draft,
+        born_times: Sequence[int],
+        appender: Appender,
+    ) -> StoredSend:
+        """Append a batch of `dlq send-back` to a retry topic, or none of it."""
+        items = self._scan_batch(target, draft.body)
+        if len(items) != len(born_times):
+            remark = f"the batch has {len(items)} messages and {len(born_times)} born times"
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
+        self._retry.check_returned_letters(request, draft, [one.scanned.stored for one in items])
+        appended = appender.append_burst(_to_burst(draft, items, born_times))
+        return self._describe_burst(draft, items, appended)
+
+    def _describe_burst(
+        self, draft: Draft, items: list[ScannedItem], appended: AppendedBurst
+    ) -> StoredSend:
         log_offsets = appended.bounds[:-1]
         ids = ",".join(f"{self._id_prefix}{offset:016X}" for offset in log_offsets)
         return StoredSend(
@@ -466,6 +483,20 @@ class Send:
             log_offset=appended.bounds[0],
             message_id=items[0].scanned.uniq_key,
         )
+
+
+def _to_burst(draft: Draft, items: list[ScannedItem], born_times: Sequence[int]) -> BurstMessages:
+    return BurstMessages(
+        topics=(draft.topic,) * len(items),
+        queue_ids=(draft.queue_id,) * len(items),
+        flags=tuple(item.flag for item, _ in items),
+        sys_flags=(draft.sys_flag,) * len(items),
+        born_timestamps_ms=tuple(born_times),
+        born_hosts=(draft.born_host,) * len(items),
+        bodies=tuple(item.body for item, _ in items),
+        properties=tuple(scanned.stored for _, scanned in items),
+        tags_codes=tuple(scanned.tags_code for _, scanned in items),
+    )
 
 
 def _check_takes_batches(target: SendTarget) -> None:

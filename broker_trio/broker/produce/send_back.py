@@ -14,6 +14,7 @@ at the price of a duplicate.
 Our client may ask for a delay that is no level. Such a retry waits as a timer.
 """
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final, final
 
@@ -61,7 +62,7 @@ from broker_trio.wire.headers.send import (
     ConsumerSendMsgBackRequestHeader,
     ConsumerSendMsgBackResponseHeader,
 )
-from broker_trio.wire.records.properties import format_properties
+from broker_trio.wire.records.properties import find_property, format_properties
 from broker_trio.wire.records.record import decode_record
 
 log = structlog.get_logger()
@@ -163,6 +164,19 @@ class SendBackHandler:
             return draft
         properties[PROPERTY_RETRY_TOPIC] = topic
         return msgspec.structs.replace(draft, properties=checked(format_properties(properties)))
+
+    def check_returned_letters(
+        self, request: Request, draft: Draft, stored: Sequence[bytes]
+    ) -> None:
+        """Raise `Refused` unless a batch's messages, with these properties, need no rewriting."""
+        self._groups.require(draft.topic.removeprefix(names.RETRY_PREFIX))
+        name = PROPERTY_RETRY_TOPIC.encode()
+        for origin in dict.fromkeys(find_property(properties, name) for properties in stored):
+            properties = {PROPERTY_RETRY_TOPIC: origin.decode(errors="replace")} if origin else {}
+            is_letter = _is_returned_letter(draft, properties)
+            if not is_letter or self.qualify_retry_topic(request, draft, properties) is not draft:
+                remark = f"a batch to {draft.topic} takes only dead letters that name their topic"
+                raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
 
     def _consumes(self, group: str, topic: str) -> bool:
         return bool(self._sessions.subscription(group, topic) or self._offsets.queues(group, topic))

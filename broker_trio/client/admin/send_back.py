@@ -3,15 +3,15 @@
     read and choose a wave of letters ─▶ send each ─▶ commit the offset behind them
 
 Letters go to the group's retry topic, with their attempts counted from 0, so that no other group
-gets them twice; or to the topic that they came from, where every group consumes them. No batch can
-hold them, because a retry topic takes none, and each letter keeps its own time of birth. So the
-sends of a wave (client/produce/waves.py) go side by side.
+gets them twice; or to the topic that they came from, where every group consumes them. They go in
+waves (client/produce/waves.py): to the retry topic as batches, and else as sends side by side.
 
 A letter is recorded only after its copy is durable, so an interrupted run loses none. It may leave
 a wave that was sent and not recorded, and a broker's crash may lose the records of many. Each copy
 therefore names its letter, and the next run marks its sends as repeats, for which the broker looks
 for such a copy before it stores another. That search is slow, so the marks end once a whole wave's
-worth of letters has had no copy. A broker that finds no repeats gets one letter at a time.
+worth of letters has had no copy. A broker that finds no repeats takes no such batch either, and
+gets one letter at a time.
 """
 
 from collections import deque
@@ -23,6 +23,7 @@ from math import inf
 from typing import Final, Literal, NamedTuple, Self, final
 
 import anyio
+from msgspec.structs import replace
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.dead_queue import DeadQueue
@@ -51,12 +52,14 @@ from broker_trio.model.names import (
 from broker_trio.wire.bodies.offsets import OffsetRun
 from broker_trio.wire.headers.offset import MarkReturnedRequestHeader
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
+from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.records.properties import format_properties
+from broker_trio.wire.sends.born_times import encode_born_times
 
 PRODUCER: Final = "CLIENT_INNER_PRODUCER"
 WAVE_MAX: Final = 256
 LIMITS: Final = WaveLimits(
-    messages_max=WAVE_MAX, bytes_max=512 << 10, strands_at_once=WAVE_MAX, batch_bytes_max=0
+    messages_max=WAVE_MAX, bytes_max=512 << 10, strands_at_once=WAVE_MAX, batch_bytes_max=1 << 20
 )
 READ_BYTES_MAX: Final = 1 << 20  # of the records in one wave, with those that are skipped
 GRACE_S: Final = 1.0  # in which a cancelled run may still finish and record its wave
@@ -67,6 +70,9 @@ _NOT_SENT: Final = frozenset(
         names.PROPERTY_WAIT,
         names.PROPERTY_MIN_OFFSET,
         names.PROPERTY_MAX_OFFSET,
+        names.PROPERTY_MSG_REGION,
+        names.PROPERTY_TRACE_ON,
+        names.PROPERTY_CLUSTER,
         names.OUR_DLQ_CAUSE,
         names.OUR_DLQ_LETTER,
         names.OUR_DLQ_MOVED_FROM,
@@ -78,6 +84,11 @@ _NOT_SENT_TO_ORIGIN: Final = _NOT_SENT | {
     names.PROPERTY_RETRY_TOPIC,
     names.PROPERTY_ORIGIN_MESSAGE_ID,
 }
+
+_TIMER_NAMES: Final = frozenset(
+    {names.PROPERTY_TIMER_DELAY_SEC, names.PROPERTY_TIMER_DELAY_MS, names.PROPERTY_TIMER_DELIVER_MS}
+)
+"""No batch takes a message with one of these properties."""
 
 Where = Literal["retry", "origin"]
 Filter = Callable[[MessageExt], bool]
@@ -133,6 +144,8 @@ class _QueueWalk:
     in_waves: bool
     repeats_end: int  # So many of the chosen letters may have a copy from another run.
     chosen_count: int = 0
+    batch_begin: int = 0  # the offset of the first letter in the latest batch
+    batch_flags: int | None = None  # the sysFlag of its letters; None if no further one may join
     has_left_one: bool = False  # whether it has passed a waiting or dismissed message
     is_checked: bool = False  # whether a copy is known not to become a dead letter at once
 
@@ -169,7 +182,7 @@ class SendBack:
         self._parts = parts
         self._group = group
         self._options = options
-        self._waves = WaveSender(self._send_copy, LIMITS, may_pass=_is_busy, per_s=options.per_s)
+        self._waves = WaveSender(self._send, LIMITS, may_pass=_is_busy, per_s=options.per_s)
         self._left = [self._begin_walk(queue) for queue in queues]
         self._allowed = inf if options.limit is None else options.limit  # further letters to send
         self._origins: dict[str, str] = {}  # Both save a request for each letter of a wave.
@@ -253,7 +266,16 @@ class SendBack:
             repeat=names_letter and may_have_copy,
         )
         size = len(message.stored_body) + len(properties)
-        self._waves.add(letter, size, _choose_strand(message, topic))
+        is_ordinary = not letter.header.repeat and _TIMER_NAMES.isdisjoint(kept)
+        if walk.in_waves and is_ordinary and self._options.to == "retry":
+            # Each batch has a strand of its own, so that none waits for another.
+            if walk.batch_flags != letter.header.sys_flag:
+                walk.batch_flags = letter.header.sys_flag
+                walk.batch_begin = message.queue_offset
+            self._waves.add(letter, size, strand=walk.batch_begin)
+        else:
+            walk.batch_flags = None
+            self._waves.add(letter, size, _choose_strand(message, topic), kind=message.queue_offset)
         walk.chosen_count += 1
         self._allowed -= 1
 
@@ -302,11 +324,28 @@ class SendBack:
                 if letter.sent_to or is_skipped:
                     self.unreported.append(SentBack(letter.message, letter.sent_to))
 
-    async def _send_copy(self, batch: list[_Letter]) -> None:
-        (letter,) = batch
+    async def _send(self, letters: list[_Letter]) -> None:
+        """Accept only SEND_OK, because a letter stops waiting once it counts as sent."""
+        await (self._send_batch(letters) if len(letters) > 1 else self._send_copy(letters[0]))
+
+    async def _send_batch(self, letters: list[_Letter]) -> None:
+        items = []
+        for letter in letters:
+            assert letter.header is not None
+            properties = (letter.header.properties or "").encode()
+            items.append(BatchItem(letter.message.flag, letter.message.stored_body, properties))
+        first = letters[0]
+        assert first.header is not None
+        born_times = encode_born_times(letter.message.born_timestamp_ms for letter in letters)
+        header = replace(first.header, batch=True, flag=0, properties=born_times)
+        code = RequestCode.SEND_BATCH_MESSAGE
+        await self._parts.calls.ask(first.walk.queue.address, code, header, encode_batch(items))
+        for letter in letters:
+            letter.sent_to = header.topic
+
+    async def _send_copy(self, letter: _Letter) -> None:
         assert letter.header is not None
         walk = letter.walk
-        # Only SEND_OK will do, because the letter stops waiting once it counts as sent.
         response = await self._parts.calls.ask(
             walk.queue.address,
             RequestCode.SEND_MESSAGE_V2,

@@ -27,7 +27,8 @@ from broker_trio.ops.actions.dead_letters import (
     plan_send_back,
 )
 from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
-from broker_trio.wire.records.batch import decode_batch, encode_batch
+from broker_trio.wire.records.batch import BatchItem, decode_batch, encode_batch
+from broker_trio.wire.sends.born_times import BORN_TIMES
 from tests.sim.admin_calls import TARGET, asking, create
 from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import TOPIC, client
@@ -247,6 +248,13 @@ async def test_a_failover_costs_no_line_and_doubles_none(world, requests):
 # -- dlq send-back --------------------------------------------------------------------------------
 
 
+@pytest.fixture(autouse=True)
+def small_waves(monkeypatch):
+    """The first 8 letters of a run go as repeats, and the others as batches."""
+    monkeypatch.setattr(send_back_module, "WAVE_MAX", 8)
+    monkeypatch.setattr(send_back_module, "LIMITS", LIMITS._replace(messages_max=8))
+
+
 async def make_letters(cluster, **options):
     """The group `g` gives up `LETTERS`, of which every second has the tag `odd`."""
     await create(cluster)
@@ -282,9 +290,61 @@ async def send_back(cluster, *, scope=None, **options):
 async def test_letters_go_back_in_few_waves_and_oldest_first(cluster, requests):
     await make_letters(cluster)
     assert await send_back(cluster, limit=50) == (50, 10)
-    assert requests.codes.count(RequestCode.UPDATE_CONSUMER_OFFSET) < 10
+    assert requests.codes.count(RequestCode.UPDATE_CONSUMER_OFFSET) == 10
+    assert requests.codes.count(SEND) == 8
     assert await send_back(cluster) == (10, 0)
     assert await read_bodies(cluster, RETRIES) == LETTERS
+
+
+@simulated(18, brokers=1)
+async def test_a_letter_in_a_batch_is_the_same_copy_as_alone(cluster, requests):
+    await create(cluster)
+    async with client(cluster, "producer", compress_above_bytes=100) as mq:
+        await mq.admin.groups.create("g", {})
+        for number in range(24):
+            await mq.send(TOPIC, b"x" * (500 if number % 6 == 5 else 5), tag="t", keys=["k"])
+            await trio.sleep(0.01)
+    await give_up(cluster, await read(cluster, TOPIC))
+    await send_back(cluster)
+    async with client(cluster, "operator") as mq:
+        letters = mq.admin.dead_letters
+        async for _ in letters.send_back(await letters.of("g"), per_s=1e6, everything=True):
+            pass
+    copies = [
+        (one.born_timestamp_ms, one.sys_flag, one.flag, one.reconsume_times, one.stored_body,
+         one.properties | {OUR_DLQ_LETTER: ""})
+        for one in await read(cluster, RETRIES)
+    ]  # fmt: skip
+    assert BATCH in requests.codes
+    assert copies[:24] == copies[24:]
+    assert len({born_ms for born_ms, *_ in copies}) == 24
+
+
+@pytest.mark.parametrize(
+    ("properties", "born_times", "attempts"),
+    [
+        (b"RETRY_TOPIC\x01t\x02", None, 0),
+        (b"RETRY_TOPIC\x01t\x02", "1", 0),
+        (b"RETRY_TOPIC\x01t\x02", "1,x", 0),
+        (b"RETRY_TOPIC\x01t\x02", f"1,{1 << 63}", 0),
+        (b"RETRY_TOPIC\x01t\x02", "1,2", 17),
+        (b"RETRY_TOPIC\x01t\x02DELAY\x013\x02", "1,2", 0),
+        (b"", "1,2", 0),
+    ],
+)
+@simulated(19, brokers=1)
+async def test_a_retry_topic_takes_no_other_batch(cluster, properties, born_times, attempts):
+    header = {"a": "p", "b": RETRIES, "c": "TBW102", "d": 1, "e": 0, "f": 0, "g": 0, "h": 0}
+    header |= {"i": f"{BORN_TIMES}\x01{born_times}" if born_times else "", "j": attempts, "m": True}
+    body = encode_batch(
+        [BatchItem(0, b"x", b"RETRY_TOPIC\x01t\x02"), BatchItem(0, b"y", properties)]
+    )
+    async with client(cluster, "operator") as mq:
+        await trio.sleep(1)
+        await mq.admin.groups.create("g", {})
+        with pytest.raises(BrokerRefused, match=r"batch|DLQ_BORN_TIMES"):
+            await mq.session.calls.ask("b0:10911", BATCH, header, body)
+    assert cluster.parts("b0").store.queues.max_offset(RETRIES, 0) == 0
 
 
 @simulated(11, brokers=1)
@@ -298,9 +358,11 @@ async def test_a_filter_leaves_the_other_letters_of_a_wave(cluster):
 @pytest.mark.parametrize(
     ("code", "number", "fault"),
     [
-        (SEND, 20, lose_response),
-        (SEND, 20, lose_request),
-        (SEND, 20, refuse),
+        (SEND, 6, lose_response),
+        (SEND, 6, lose_request),
+        (SEND, 6, refuse),
+        (BATCH, 2, lose_response),
+        (BATCH, 2, refuse),
         (RequestCode.UPDATE_CONSUMER_OFFSET, 6, lose_request),  # as after a kill
     ],
 )
@@ -319,8 +381,6 @@ async def test_a_failed_send_back_is_repeated_without_a_duplicate(
 @simulated(17, brokers=1)
 async def test_the_commits_that_a_crash_loses_cost_no_duplicate(cluster, monkeypatch):
     """They are those of many waves. Only the sends near an earlier copy are looked up."""
-    monkeypatch.setattr(send_back_module, "WAVE_MAX", 8)
-    monkeypatch.setattr(send_back_module, "LIMITS", LIMITS._replace(messages_max=8))
     await make_letters(cluster)
     with monkeypatch.context() as patch:
         patch.setattr(Offsets, "commit", AsyncMock())
@@ -334,7 +394,7 @@ async def test_the_commits_that_a_crash_loses_cost_no_duplicate(cluster, monkeyp
 async def test_an_interrupted_send_back_records_and_counts_its_wave(cluster, requests):
     await make_letters(cluster)
     scope = trio.CancelScope()
-    requests.replace(SEND, 20, cancel(scope))
+    requests.replace(BATCH, 2, cancel(scope))
     sent, waiting = await send_back(cluster, scope=scope)
     assert await read_bodies(cluster, RETRIES) == LETTERS[:sent]
     assert 0 < waiting == len(LETTERS) - sent

@@ -25,7 +25,9 @@ from broker_trio.wire.access.reports import AccessReport
 from broker_trio.wire.access.signing import Signer, SigningKey
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.frames.command import Command, Serialize
+from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.records.record import decode_record, encode_record
+from broker_trio.wire.sends.born_times import encode_born_times
 from tests.simulated import simulated
 from tests.simulator.cluster.pair import MODES, Pair
 from tests.simulator.scenarios.access.secured import (
@@ -311,6 +313,10 @@ async def test_a_retry_cannot_pose_as_a_message_of_another_topic(world):
     assert (
         "Topic:payroll" in (await connection.ask(AS_APP(send("%RETRY%cg-1", more=posing)))).remark
     )
+    letters = send("%RETRY%cg-1", more=encode_born_times([1]))
+    letters.body = encode_batch([BatchItem(0, b"x", posing.encode())])
+    letters.ext["m"] = "true"
+    assert "Topic:payroll" in (await connection.ask(AS_APP(letters))).remark
     assert "Sub on Group:other" in (await connection.ask(AS_APP(send("%RETRY%other")))).remark
     await connection.ask(
         AS_APP(send_back(position_of(await connection.ask(AS_APP(send(more=posing))))))
