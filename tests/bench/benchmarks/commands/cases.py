@@ -129,7 +129,7 @@ BACKUPS = [
     Case("backup list", "--backups backups", "broker-a", needs=TAKE.title),
     Case("backup restore", "{backup} --to restored", "has the store", needs=TAKE.title),
     Case("backup drill", "--backups backups --disk-percent-max 99", "PASS", needs=TAKE.title),
-    Case("topic replay", "orders --to replayed --backups backups", "sent {messages:,} messages",
+    Case("topic replay", "orders --to replayed --backups backups", "sent {messages} messages",
          needs=TAKE.title),
 ]  # fmt: skip
 

@@ -20,7 +20,7 @@ from tests.interop import raw
 ROUNDS = 3
 # Each side gets some seconds of lines and letters, so that its start is a small part of its time.
 SIZES = {
-    OURS: Size(messages=250_000, lines=150_000, letters=30_000),
+    OURS: Size(messages=250_000, lines=300_000, letters=30_000),
     PREVIOUS: Size(messages=250_000, lines=8_000, letters=3_000),
 }
 LOAD_PER_S = 500
