@@ -32,7 +32,9 @@ from broker_trio.metrics.process import ProcessMetrics
 from broker_trio.runtime.histogram import Histogram
 
 STEP_LINES: Final = 250
-"""Samples or lines to handle before other tasks may run; they take a few milliseconds."""
+"""Samples to collect before other tasks may run; they take a few milliseconds."""
+PIECE_LINES: Final = 500
+"""Lines to write before other tasks may run."""
 
 
 class Distribution(NamedTuple):
@@ -175,12 +177,12 @@ class Scrape:
         return sum(self.admitted.values())
 
     def pieces(self) -> "Iterator[PagePiece | None]":
-        """Move the samples into pieces of about `STEP_LINES` lines; None if all were dropped.
+        """Move the samples into pieces of about `PIECE_LINES` lines; None if all were dropped.
 
         Moving lets each piece be freed once it is written. Freeing 50,000 samples takes 10 ms.
         """
         for name, (_, lines, samples, _) in self._intakes.items():
-            per_piece = max(1, STEP_LINES // lines)
+            per_piece = max(1, PIECE_LINES // lines)
             while samples:
                 items = samples[:per_piece]
                 del samples[:per_piece]

@@ -1,7 +1,7 @@
 """Writes the /metrics page in small steps, so that it never blocks the event loop for long.
 
 prometheus-client would write the page in one call, at 20 µs a line: 50,000 series would block the
-loop for a second. Here each step writes about 250 lines (under a millisecond) and ends in a
+loop for a second. Here each step writes about 500 lines (under a millisecond) and ends in a
 checkpoint. Only the dozen lines about process and garbage collector are the library's. A family in
 several pieces has its `# HELP` and `# TYPE` once, before its first line.
 """

@@ -10,7 +10,6 @@ group has committed past them, but no broker recorded their delivery; `done` is 
 What no state explains is unknown.
 """
 
-from collections import Counter
 from collections.abc import Iterable
 from typing import Final, Literal, NamedTuple, get_args
 
@@ -111,7 +110,10 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
 
     def counts(self) -> dict[MessageState, int]:
         """The count of each state. Those in `estimates` may be off."""
-        counts = self._collect_recorded_counts()
+        return self._remove_surplus(self._collect_recorded_counts())
+
+    def _remove_surplus(self, recorded: dict[MessageState, int]) -> dict[MessageState, int]:
+        counts = recorded.copy()
         counts["done"] = max(counts["done"], 0)
         # A message counts twice if its copy exists while its original is not committed, or is
         # read again after a reset. The surplus is taken from these states in order, down to floors.
@@ -135,7 +137,11 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
     def estimates(self) -> set[MessageState]:
         """The states whose counts may be off."""
         recorded = self._collect_recorded_counts()
-        counts = self.counts()
+        return self._find_estimates(recorded, self._remove_surplus(recorded))
+
+    def _find_estimates(
+        self, recorded: dict[MessageState, int], counts: dict[MessageState, int]
+    ) -> set[MessageState]:
         states = {one for one in STATES if one in self.estimated or counts[one] != recorded[one]}
         if self.count_unobserved():
             states.add("done")
@@ -159,10 +165,12 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
 
     def figures(self) -> dict[MessageState, int | None]:
         """The counts for people and scripts: an estimate of 0 is None, since it is not known."""
-        estimates = self.estimates()
+        recorded = self._collect_recorded_counts()
+        counts = self._remove_surplus(recorded)
+        estimates = self._find_estimates(recorded, counts)
         return {
             state: None if count == 0 and state in estimates else count
-            for state, count in self.counts().items()
+            for state, count in counts.items()
         }
 
 
@@ -172,7 +180,6 @@ _PASSED_STATES: Final[tuple[MessageState, ...]] = ("done", "filtered", "skipped"
 def add_up(topic: str, shares: Iterable[Balance]) -> Balance:
     """Add the balances of several queues or brokers."""
     total = Balance(topic=topic, acknowledged=0, has_started=False)
-    skipped = Counter[str]()
     for share in shares:
         total.stored += share.stored
         total.acknowledged = (total.acknowledged or 0) + (share.acknowledged or 0)
@@ -190,9 +197,9 @@ def add_up(topic: str, shares: Iterable[Balance]) -> Balance:
         total.has_started |= share.has_started
         total.has_left |= share.has_left
         total.unselected_tags |= share.unselected_tags
-        if share.skipped:
-            skipped.update(share.skipped)
-        for state in sorted(share.estimated):
+        for cause, count in share.skipped.items():
+            total.skipped[cause] = total.skipped.get(cause, 0) + count
+        for state in sorted(share.estimated) if share.estimated else ():
             total.mark_estimates([state], share.find_margin(state))
         if share.lost_at_ms is not None:
             total.lost_at_ms = max(share.lost_at_ms, total.lost_at_ms or 0)
@@ -202,7 +209,6 @@ def add_up(topic: str, shares: Iterable[Balance]) -> Balance:
             total.acknowledged_ago_ms = _latest(
                 share.acknowledged_ago_ms, total.acknowledged_ago_ms
             )
-    total.skipped = dict(skipped)
     return total
 
 

@@ -36,7 +36,7 @@ from broker_trio.model.group import is_paused
 from broker_trio.model.lite import bound_parent, check_lite_topic
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
-from broker_trio.runtime.slices import Slices, in_slices
+from broker_trio.runtime.slices import Slices, for_each, in_slices
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import GET_CLUSTER, UPDATE, consume_stats, named, on_topic
 from broker_trio.wire.balance import Balance
@@ -66,6 +66,8 @@ from broker_trio.wire.headers.offset import (
 ALL_QUEUES: Final = -1
 MINUTE_S: Final = 60.0
 ROWS_A_SLICE: Final = 200  # groups and their queues, in GET_BROKER_CONSUME_STATS
+
+ProgressTable = dict[MessageQueue, OffsetWrapper]
 
 
 @final
@@ -142,7 +144,7 @@ class OffsetAdmin:
             with_offsets = self._offsets.topics_of(group)
             topics = named or self._topics_read(group, with_offsets, serialize)
             sheets = self._balances.of_group(group, [*with_offsets, *named])
-            table: dict[MessageQueue, OffsetWrapper] = {}
+            table: ProgressTable = {}
             for topic in topics:
                 table.update(self._progress(group, sheets.get(topic), serialize))
             removed = None
@@ -154,7 +156,7 @@ class OffsetAdmin:
                     self._store, self._offsets, group, header.topic, sheets
                 )
             balances = [one.total for topic, one in sheets.items() if not named or topic in named]
-            await self._add_times([table])
+            await self._add_times([(table, queue) for queue in table])
             stats = ConsumeStats(
                 table,
                 self._tps(group, topics),
@@ -187,13 +189,13 @@ class OffsetAdmin:
 
     def _progress(
         self, group: str, sheet: TopicSheet | None, serialize: Serialize
-    ) -> dict[MessageQueue, OffsetWrapper]:
+    ) -> ProgressTable:
         """The offsets in a topic's readable queues. Other tools get Apache's fields only."""
         config = None if sheet is None else self._topics.get(sheet.total.topic)
         if sheet is None or config is None:
             return {}
         topic = config.topic_name
-        table: dict[MessageQueue, OffsetWrapper] = {}
+        table: ProgressTable = {}
         for queue_id in range(config.read_queue_nums):
             consumed = max(self._offsets.consumed(group, topic, queue_id), 0)
             progress = OffsetWrapper(
@@ -233,9 +235,8 @@ class OffsetAdmin:
         stop = min(tags.find_stops(queue_id).values(), default=passed_to)
         return max(min(balance.filtered, passed_to - max(stop, first)), 0)
 
-    async def _add_times(self, tables: list[dict[MessageQueue, OffsetWrapper]]) -> None:
+    async def _add_times(self, rows: list[tuple[ProgressTable, MessageQueue]]) -> None:
         """Add the store time of each queue's last consumed message, which may be on the disk."""
-        rows = [(table, queue) for table in tables for queue in table]
         for at in range(0, len(rows), TIMES_A_SLICE):
             part = rows[at : at + TIMES_A_SLICE]
             times = await self._ages.message_times.read(
@@ -243,6 +244,32 @@ class OffsetAdmin:
             )
             for (table, queue), time in zip(part, times, strict=True):
                 table[queue] = msgspec.structs.replace(table[queue], last_timestamp=time)
+
+    def _list_timed(
+        self, tables: list[ProgressTable], *, only_newest: bool
+    ) -> Slices[list[tuple[ProgressTable, MessageQueue]]]:
+        """List the queues whose times are read. Each table is that of one group in one topic.
+
+        Among the queues that a group has consumed to their ends, the one that ends last in the
+        commit log has the newest message. So `only_newest` needs no other of them.
+        """
+        timed = []
+
+        def choose(table: ProgressTable) -> None:
+            ends = {}
+            for at, progress in table.items():
+                queue = self._store.queues.get(at.topic, at.queue_id)
+                if queue is None or not progress.consumer_offset:
+                    continue
+                if only_newest and progress.consumer_offset == queue.max_offset:
+                    ends[at] = queue.physical_end
+                else:
+                    timed.append((table, at))
+            if ends:
+                timed.append((table, max(ends, key=ends.__getitem__)))
+
+        yield from for_each(tables, choose, ROWS_A_SLICE)
+        return timed
 
     def broker_consume_stats(
         self, request: Request, header: GetConsumeStatsInBrokerRequestHeader
@@ -254,7 +281,10 @@ class OffsetAdmin:
             found = await in_slices(self._stats_by_group(serialize, is_order=header.is_order))
             tables = [one.offset_table for stats in found.values() for one in stats]
             if not header.without_times:
-                await self._add_times(tables)
+                timed = await in_slices(
+                    self._list_timed(tables, only_newest=bool(header.only_newest_time))
+                )
+                await self._add_times(timed)
             rows = [progress for table in tables for progress in table.values()]
             body = BrokerConsumeStats(
                 self._identity.address,

@@ -123,7 +123,7 @@ class Balances:
         """
         online = self._sessions.consumer_group(group)
         subscribed = online.topics if online else ()
-        topics = sorted({*with_offsets, *subscribed, *self.wanted.list_topics(group, with_offsets)})
+        topics = sorted({*with_offsets, *subscribed, *self.wanted.list_topics(group, ())})
         sheets = {
             topic: self.of_topic(group, topic)
             for topic in topics

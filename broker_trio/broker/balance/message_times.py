@@ -1,7 +1,7 @@
 """Reads the store times of many messages, for the listings of all groups and all topics.
 
-One time takes three reads, each of which may wait for a worker thread, and then for its turn in a
-busy loop. So several are read at once. They are also kept, because most groups and topics have not
+One time takes three reads, each of which may wait for the disk, and then for its turn in a busy
+loop. So several are read at once. They are also kept, because most groups and topics have not
 moved since the last listing, and `--watch` repeats it every two seconds.
 """
 

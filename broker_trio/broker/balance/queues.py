@@ -16,7 +16,9 @@ filtered messages that it may have missed count as waiting, which is an estimate
 The counts before the offset come from the queue's tally. balances.py adds up the queues of a topic.
 """
 
-from typing import Final, NamedTuple
+from typing import Final
+
+import msgspec
 
 from broker_trio.broker.balance.wanted import find_first_unpassed
 from broker_trio.broker.groups.collaborators import PopProgress
@@ -33,7 +35,7 @@ IN_FLIGHT_OR_WAITING: Final = ("in_flight", "waiting")
 SHOWN_CHARS_MAX: Final = 100  # of a tag's expression
 
 
-class QueueProgress(NamedTuple):
+class QueueProgress(msgspec.Struct, frozen=True, gc=False):
     """How far a group has come in a queue. Its lag follows from this alone."""
 
     tally: QueueTally
@@ -66,11 +68,14 @@ def find_progress(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> 
     end = queue.max_offset
     first = min(queue.min_offset, end)
     reads = offsets.tallies.find_reads(key, queue.queue_id)
-    tally = offsets.tallies.find(key, queue.queue_id) or QueueTally(queue.queue_id)
-    offset = find_first_unpassed(offsets, group, queue)
-    if offsets.query_chosen(group, queue.topic, queue.queue_id) == NONE:
+    committed = offsets.query_chosen(group, queue.topic, queue.queue_id)
+    if committed == NONE:
         # No consumer has committed in this queue yet, so count as if the group started at `offset`.
+        offset = find_first_unpassed(offsets, group, queue)
         tally = offsets.tallies.plan_start(key, queue.queue_id, offset)
+    else:
+        tally = offsets.tallies.find(key, queue.queue_id) or QueueTally(queue.queue_id)
+        offset = tally.pass_rejected(committed)
     popped = offsets.pop_progress(group, queue.topic, queue.queue_id)
     if popped is not None:
         offset = popped.cursor

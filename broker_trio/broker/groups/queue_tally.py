@@ -126,7 +126,7 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
 
     def _count_unskipped(self, begin: int, end: int) -> int:
         begin = max(begin, self.start, self.unknown_to)
-        return max(end - begin, 0) - self.skipped_within(begin, end)
+        return end - begin - self.skipped_within(begin, end) if begin < end else 0
 
     def count_passed(self, offset: int) -> tuple[int, int]:
         """Count the seen and the unseen messages before an offset, without the skipped ones."""
@@ -134,7 +134,8 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
         for begin, end in self.unseen:
             gaps += self._count_unskipped(begin, min(end, offset))
         seen = self._count_unskipped(0, min(self.seen_to, offset)) - gaps
-        seen -= sum(count for _cause, count in self.summed)
+        for _cause, count in self.summed:
+            seen -= count
         return seen, gaps + self._count_unskipped(self.seen_to, offset)
 
     def skipped_within(self, begin: int, end: int) -> int:

@@ -111,7 +111,8 @@ def lag(
 
     async def poll(cluster: Cluster) -> dict[str, Lag]:
         if name is None:
-            lags = await cluster.admin.offsets.everything()
+            times: Final = "all" if queues or options.as_json else "newest"
+            lags = await cluster.admin.offsets.everything(times=times)
             return {group: lag for group, lag in lags.items() if not is_hidden(group)}
         found = await cluster.admin.offsets.lag(name, topic)
         if not found.queues:

@@ -264,13 +264,16 @@ class Offsets:
         removed = {broker: stats.find_removed_copies() for broker, stats in asked.answers.items()}
         return lag._replace(removed_copies=removed)
 
-    async def everything(self, *, with_times: bool = True) -> dict[str, Lag]:
+    async def everything(
+        self, *, times: Literal["all", "newest", "none"] = "all"
+    ) -> dict[str, Lag]:
         """The lag of every group that has committed offsets, by name.
 
-        `with_times=False` spares our brokers a read for each queue, whose `last_timestamp` is 0.
+        Each queue's `last_timestamp` costs its broker a read. With `times="newest"`, only the
+        latest of a group in a topic is sure to be there, and with "none" all may be 0.
         """
         header = GetConsumeStatsInBrokerRequestHeader(
-            is_order=False, without_times=None if with_times else True
+            is_order=False, without_times=times == "none", only_newest_time=times == "newest"
         )
 
         async def one(address: str) -> list[dict[str, list[ConsumeStats]]]:

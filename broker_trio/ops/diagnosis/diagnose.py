@@ -77,7 +77,7 @@ async def diagnose_worst(
     does not respond, because each diagnosis would wait for it.
     """
     with allow_partial() as omissions:
-        lags = await cluster.admin.offsets.everything(with_times=False)
+        lags = await cluster.admin.offsets.everything(times="none")
     require_all_brokers(omissions.brokers)
     behind = [lag for lag in lags.values() if lag.messages and not is_hidden(lag.group)]
     names = [lag.group for lag in sorted(behind, key=urgency, reverse=True)]

@@ -152,7 +152,7 @@ async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
     """Compute `group_rows` by Apache's requests."""
     admin = (await with_fixed_brokers(cluster)).admin
     problems = dict[str, str]()
-    lags = await admin.offsets.everything(with_times=False)
+    lags = await admin.offsets.everything(times="none")
     dead = {one.group: one for one in await admin.dead_letters.groups()}
     topics = set(await admin.topics.names(system=True))
     tables = (await admin.groups.tables()).answers.values()

@@ -68,8 +68,8 @@ class QueueTable:
 
     def queues_of(self, topic: str) -> list[ConsumeQueue]:
         """The topic's queues by id."""
-        queues = self.topics.get(topic, {})
-        return [queues[queue_id] for queue_id in sorted(queues)]
+        queues = self.topics.get(topic)
+        return [queues[queue_id] for queue_id in sorted(queues)] if queues else []
 
     def is_deleted(self, topic: str) -> bool:
         """Whether the topic was deleted, and has had no message since."""

@@ -118,6 +118,7 @@ class GetConsumeStatsInBrokerRequestHeader(Header, frozen=True, kw_only=True):
 
     is_order: bool
     without_times: bool | None = None  # ours: spares a read for each `last_timestamp`
+    only_newest_time: bool | None = None  # ours: of a topic's queues, only the latest needs it
 
 
 class QueryTopicsByConsumerRequestHeader(Header, frozen=True, kw_only=True):

@@ -14,8 +14,8 @@ from broker_trio.ops.doctor.checkup import check_cluster
 from broker_trio.ops.views.clients import list_consumers
 from broker_trio.ops.views.topics import overview_of
 from broker_trio.store.queues.consume_queue import ConsumeQueue
-from tests.sim.admin_calls import TARGET, asking
-from tests.sim.clients import client, numbered
+from tests.sim.admin_calls import TARGET, asking, create
+from tests.sim.clients import TOPIC, client, numbered
 from tests.simulated import simulated
 
 pytestmark = pytest.mark.medium
@@ -74,6 +74,27 @@ async def test_lag_of_all_groups_reads_each_time_once_and_several_at_once(cluste
             one.last_timestamp for lags in (first, again) for one in lags[name].queues.values()
         ]
         assert times == [await read(name, 0, 0)] * 2
+
+
+@pytest.mark.parametrize("consumed", [(2, 2, 2), (1, 2, 1), (2, 1, 0), (0, 0, 0)])
+@simulated(4)
+async def test_newest_time_takes_one_read_for_all_consumed_queues(cluster, monkeypatch, consumed):
+    parts = cluster.parts("b0")
+    counts = Counter()
+    await create(cluster, 3)
+    async with client(cluster, "operator") as mq:
+        await mq.admin.groups.create("g", {})
+        for _ in range(6):
+            await mq.send(TOPIC, b"m")
+            await trio.sleep(0.01)
+        for queue_id, offset in enumerate(consumed):
+            parts.offsets.commit("g", TOPIC, queue_id, offset)
+        count_calls(monkeypatch, counts, type(parts.store.reader), "store_time_at")
+        few = await mq.admin.offsets.everything(times="newest")
+        assert counts["store_time_at"] == consumed.count(1) + (2 in consumed)
+        every = await mq.admin.offsets.everything()
+    newest = [max(one.last_timestamp for one in lags["g"].queues.values()) for lags in (few, every)]
+    assert newest[0] == newest[1]
 
 
 @simulated(2)

@@ -145,7 +145,7 @@ class QueueCounter:
         for queue, at in queues.items():
             if queue.topic in by_topic:
                 by_topic[queue.topic][queue] = at
-        lags = await self._offsets.everything(with_times=False)
+        lags = await self._offsets.everything(times="none")
         topics_of = {group: {queue.topic for queue in lag.queues} for group, lag in lags.items()}
         with_offsets: dict[str, dict[str, Lag]] = {}  # by topic and group
         for group, read in topics_of.items():

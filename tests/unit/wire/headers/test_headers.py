@@ -61,6 +61,7 @@ BESIDE_THE_TABLE = {
     "isStart",
     "indexType",
     "withoutTimes",
+    "onlyNewestTime",
     "storeId",
     "versionTimestamp",
     "versionCounter",
