@@ -95,7 +95,7 @@ class Identity(NamedTuple):
     node_id: str
 
 
-class _Intake(NamedTuple):
+class _Intake(msgspec.Struct):
     """Where the samples of one family go, and what is needed for each of them."""
 
     label_count: int
@@ -130,13 +130,13 @@ class Scrape:
         self.newly_dropped = 0
 
     def add(self, item: Sample) -> None:
-        assert item.name in self._intakes, f"{item.name} is not in the catalogue of this process"
-        label_count, lines, samples, candidates = self._intakes[item.name]
-        assert len(item.labels) == label_count, f"{item.name}: labels {item.labels}"
+        intake = self._intakes.get(item.name)
+        assert intake is not None, f"{item.name} is not in the catalogue of this process"
+        assert len(item.labels) == intake.label_count, f"{item.name}: labels {item.labels}"
         key = key_of(item.name, item.labels)
-        assert key not in candidates, f"{item} twice in one scrape"
-        candidates[key] = lines
-        samples.append(item)
+        assert key not in intake.candidates, f"{item} twice in one scrape"
+        intake.candidates[key] = intake.lines
+        intake.samples.append(item)
 
     def finish(self) -> Iterator[None]:
         """Admit the label sets that the catalogue lists, and the others while there is room."""
@@ -181,14 +181,17 @@ class Scrape:
 
         Moving lets each piece be freed once it is written. Freeing 50,000 samples takes 10 ms.
         """
-        for name, (_, lines, samples, _) in self._intakes.items():
-            per_piece = max(1, PIECE_LINES // lines)
+        for name, intake in self._intakes.items():
+            samples = intake.samples
+            per_piece = max(1, PIECE_LINES // intake.lines)
             while samples:
-                items = samples[:per_piece]
+                yield self._make_piece(name, samples[:per_piece])
                 del samples[:per_piece]
-                if self.dropped:
-                    items = [one for one in items if key_of(name, one.labels) in self.admitted]
-                yield PagePiece(self._families[name], items) if items else None
+
+    def _make_piece(self, name: str, items: list[Sample]) -> "PagePiece | None":
+        if self.dropped:
+            items = [one for one in items if key_of(name, one.labels) in self.admitted]
+        return PagePiece(self._families[name], items) if items else None
 
 
 def lines_of(family: Family) -> int:

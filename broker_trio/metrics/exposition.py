@@ -1,14 +1,14 @@
 """Writes the /metrics page in small steps, so that it never blocks the event loop for long.
 
 prometheus-client would write the page in one call, at 20 µs a line: 50,000 series would block the
-loop for a second. Here each step writes about 500 lines (under a millisecond) and ends in a
+loop for a second. Here each step writes some hundred lines (under a millisecond) and ends in a
 checkpoint. Only the dozen lines about process and garbage collector are the library's. A family in
 several pieces has its `# HELP` and `# TYPE` once, before its first line.
 """
 
 import math
 from collections.abc import Iterable, Iterator
-from itertools import accumulate
+from itertools import accumulate, chain
 from typing import Final, final
 
 import trio
@@ -43,16 +43,16 @@ def number(value: float) -> str:
 
 def pairs(names: Iterable[str], values: Iterable[str]) -> str:
     """Labels as `name="value",…`, with escaped values."""
-    joined = zip(names, _escape(tuple(values)), strict=True)
-    return ",".join([f'{name}="{value}"' for name, value in joined])
+    (escaped,) = _escape([tuple(values)])
+    return ",".join([f'{name}="{value}"' for name, value in zip(names, escaped, strict=True)])
 
 
-def _escape(values: tuple[str, ...]) -> tuple[str, ...]:
+def _escape(label_sets: list[tuple[str, ...]]) -> list[tuple[str, ...]]:
     """Escape label values. Hardly any needs it, and `translate` is slow."""
-    text = "".join(values)
+    text = "".join(chain.from_iterable(label_sets))
     if "\\" in text or '"' in text or "\n" in text:
-        return tuple([value.translate(_ESCAPES) for value in values])
-    return values
+        return [tuple(value.translate(_ESCAPES) for value in values) for values in label_sets]
+    return label_sets
 
 
 def head_of(family: Family) -> str:
@@ -65,19 +65,20 @@ def lines_of_piece(piece: PagePiece, identity: str) -> str:
     """The lines of a piece; `identity` is the text of the first labels of each."""
     family = piece.family
     name = family.name
-    template = ",".join([identity.replace("%", "%%"), *(f'{one}="%s"' for one in family.labels)])
+    template = "".join(f',{one}="%s"' for one in family.labels)
+    label_texts = [template % values for values in _escape([one.labels for one in piece.items])]
     bounds = (*[number(float(bound)) for bound in family.buckets], "+Inf")
     lines: list[str] = []
-    for item in piece.items:
-        labels = template % _escape(item.labels)
+    for item, labels in zip(piece.items, label_texts, strict=True):
         value = item.value
-        if not isinstance(value, Distribution):
-            lines.append(f"{name}{{{labels}}} {number(value)}\n")
-            continue
-        for bound, running in zip(bounds, accumulate(value.counts), strict=True):
-            lines.append(f'{name}_bucket{{{labels},le="{bound}"}} {running}\n')
-        lines.append(f"{name}_count{{{labels}}} {sum(value.counts)}\n")
-        lines.append(f"{name}_sum{{{labels}}} {number(value.total)}\n")
+        if isinstance(value, Distribution):
+            bucket = f"{name}_bucket{{{identity}{labels}"
+            for bound, running in zip(bounds, accumulate(value.counts), strict=True):
+                lines.append(f'{bucket},le="{bound}"}} {running}\n')
+            lines.append(f"{name}_count{{{identity}{labels}}} {sum(value.counts)}\n")
+            lines.append(f"{name}_sum{{{identity}{labels}}} {number(value.total)}\n")
+        else:
+            lines.append(f"{name}{{{identity}{labels}}} {number(value)}\n")
     return "".join(lines)
 
 

@@ -35,7 +35,7 @@ class CountBounds(NamedTuple):
     most: int
 
 
-class Balance(msgspec.Struct, kw_only=True, rename="camel"):
+class Balance(msgspec.Struct, kw_only=True, rename="camel", gc=False):
     """The messages that a topic has ever stored, by their state for one group.
 
     Read the states with `counts` or `figures`, which add up to `stored`.

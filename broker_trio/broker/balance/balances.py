@@ -123,15 +123,16 @@ class Balances:
         """
         online = self._sessions.consumer_group(group)
         subscribed = online.topics if online else ()
-        topics = sorted({*with_offsets, *subscribed, *self.wanted.list_topics(group, ())})
+        topics = {*with_offsets, *subscribed}
+        if self.wanted.wants_topic(group, retry_topic := names.retry_topic(group)):
+            topics.add(retry_topic)
         sheets = {
             topic: self.of_topic(group, topic)
-            for topic in topics
+            for topic in sorted(topics)
             if self._has_balance(group, topic)
         }
-        copies = self._count_copies(group, sheets)
-        if copies.retries or copies.dead or copies.uncounted or copies.unproven:
-            self._add_copies(sheets, copies)
+        if self._may_have_copies(group, sheets):
+            self._add_copies(sheets, self._count_copies(group, sheets))
             self._mark_recreated_topics(sheets)
         return sheets
 
@@ -167,9 +168,10 @@ class Balances:
             )
         tallies = self._offsets.tallies
         total.has_started = key in self._offsets.table or key in tallies.reads
-        deliveries = [reads.delivered_at for reads in tallies.reads.get(key, {}).values()]
-        delivered_at = max((at for at in deliveries if at is not None), default=None)
-        total.delivered_ago_ms = self._ago_ms(delivered_at)
+        if reads := tallies.reads.get(key):
+            deliveries = (one.delivered_at for one in reads.values())
+            delivered_at = max((at for at in deliveries if at is not None), default=None)
+            total.delivered_ago_ms = self._ago_ms(delivered_at)
         total.acknowledged_ago_ms = self._ago_ms(tallies.acknowledged_at.get(key))
         return TopicSheet(total, queues)
 
@@ -249,6 +251,26 @@ class Balances:
                 origins[NO_ORIGIN] += unread
         return origins
 
+    def _may_have_copies(self, group: str, sheets: dict[str, TopicSheet]) -> bool:
+        """Whether any place that `_count_copies` examines is in use. For most groups none is."""
+        queues_of = self._store.queues.queues_of
+        retry_topic = names.retry_topic(group)
+        return bool(
+            queues_of(retry_topic)
+            or queues_of(names.dlq_topic(group))
+            or self._timers.tracker.pending.by_topic.get(retry_topic)
+            or self._are_timers_uncounted()
+            or any(self._list_delayed_offsets())
+            or any(sheet.queues for topic, sheet in sheets.items() if names.is_retry(topic))
+        )
+
+    def _are_timers_uncounted(self) -> bool:
+        """Whether some are unread, the tracker awaits its rebuild, or there are too many topics."""
+        tracker = self._timers.tracker
+        return bool(
+            tracker.behind or tracker.is_stale or tracker.pending.by_topic.get(OTHER_TOPICS)
+        )
+
     def _count_copies(self, group: str, sheets: dict[str, TopicSheet]) -> GroupCopies:
         """Count a group's pending retries and its dead letters by origin.
 
@@ -262,11 +284,8 @@ class Balances:
             counts, unread = self._index.count(queue, retry_topic, offsets)
             copies.retries.update(counts)
             copies.uncounted += unread
-        tracker = self._timers.tracker
-        copies.retries[NO_ORIGIN] += tracker.pending.by_topic[retry_topic]
-        # The count of timers is incomplete while some are unread, while the tracker awaits its
-        # rebuild, or if there are too many topics to count each. Any message may then be retrying.
-        if tracker.behind or tracker.is_stale or tracker.pending.by_topic[OTHER_TOPICS]:
+        copies.retries[NO_ORIGIN] += self._timers.tracker.pending.by_topic[retry_topic]
+        if self._are_timers_uncounted():  # Any message may then be retrying.
             copies.uncounted += max(sum(sheet.total.stored for sheet in sheets.values()), 1)
         self._count_pop_retries(group, sheets, copies)
         for topic, sheet in sheets.items():

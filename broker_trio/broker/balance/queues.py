@@ -115,7 +115,8 @@ def queue_balance(
     if (tags := offsets.tags.find(group, queue.topic)) is not None:
         _add_tags(balance, progress, tags, queue)
     deleted = progress.waiting_from - progress.pulled
-    deleted -= progress.tally.skipped_within(progress.pulled, progress.waiting_from)
+    if deleted:
+        deleted -= progress.tally.skipped_within(progress.pulled, progress.waiting_from)
     if has_left:
         balance.filtered += balance.lag + deleted + balance.skipped.pop("retention", 0)
         balance.waiting = balance.in_flight = balance.retry_leases = 0

@@ -197,6 +197,8 @@ class ConsumerOffsets:
 
     def limit_to_stops(self, group: str, topic: str, queue_id: int, offset: int) -> int:
         """Return the offset, or an earlier one from which a selected tag has to catch up."""
+        if group not in self.tags.groups:
+            return offset
         tags = self.tags.find(group, topic)
         stop = None if tags is None else tags.find_selected_stop(queue_id)
         return offset if stop is None else min(offset, stop)

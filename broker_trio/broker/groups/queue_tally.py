@@ -145,6 +145,8 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
 
     def skipped_before(self, offset: int, waiting_from: int) -> dict[str, int]:
         """Count the skipped messages by cause, for a group that may have gone back to `offset`."""
+        if not (self.start or self.summed or self.skips):
+            return {}  # The group began at the first message, and has skipped none.
         counts = {"started_later": min(self.start, offset) - self.origin}
         for number, count in self.summed:
             cause = SKIP_CAUSES[number]

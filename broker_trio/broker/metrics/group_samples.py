@@ -24,6 +24,7 @@ from broker_trio.model.names import CANARY_GROUP, CONSUME_GROUP, is_dlq, is_retr
 from broker_trio.store.store import Store
 from broker_trio.wire.balance import Balance
 
+FLAGS: Final = {False: "false", True: "true"}
 KEYS_A_STEP: Final = 2_000
 GROUPS_A_STEP: Final = 50  # Those that have samples are interrupted earlier, by the collector.
 
@@ -74,7 +75,7 @@ def _lag(
     committed = offsets.queues(group, topic)
     lag = balance.lag
     ready = balance.waiting - balance.unreadable
-    labels = (topic, group, str(is_retry(topic)).lower(), str(is_system).lower())
+    labels = (topic, group, FLAGS[is_retry(topic)], FLAGS[is_system])
     yield Sample("rocketmq_consumer_lag_messages", lag, labels)
     yield Sample("rocketmq_consumer_inflight_messages", lag - ready, labels)
     yield Sample("rocketmq_consumer_ready_messages", ready, labels)
@@ -90,15 +91,14 @@ def _lag(
             if queue.queue_id in committed
         }
         unconsumed_ms = parts.ages.unconsumed_since(topic, group, wanted)
-        if ready:
+        if ready == lag:  # Nothing is in flight.
+            unpulled_ms = unconsumed_ms
+        elif ready:
             pulled = {
                 queue_id: max(offset, offsets.query_pulled(group, topic, queue_id))
                 for queue_id, offset in wanted.items()
             }
-            is_same = pulled == wanted
-            unpulled_ms = (
-                unconsumed_ms if is_same else parts.ages.unpulled_since(topic, group, pulled)
-            )
+            unpulled_ms = parts.ages.unpulled_since(topic, group, pulled)
     for name, stored_ms in (
         ("rocketmq_consumer_lag_latency_milliseconds", unconsumed_ms),
         ("rocketmq_consumer_queueing_latency_milliseconds", unpulled_ms),

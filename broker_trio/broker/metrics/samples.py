@@ -162,12 +162,14 @@ def _sample_stored_messages(
     counted: TopicStats, without: TopicStats | None, *labels: str
 ) -> Iterator[Sample]:
     """The messages stored in one topic, less those that `without` counts."""
-    less = without or TopicStats()
-    size = counted.put_bytes - less.put_bytes
-    sizes = [one - other for one, other in zip(counted.sizes(), less.sizes(), strict=True)]
-    yield sample("rocketmq_messages_in_total", counted.puts - less.puts, *labels)
-    yield sample("rocketmq_throughput_in_total", size, *labels)
-    yield sample("rocketmq_message_size", Distribution(tuple(sizes), size), *labels)
+    count, size, sizes = counted.puts, counted.put_bytes, counted.sizes()
+    if without is not None:
+        count -= without.puts
+        size -= without.put_bytes
+        sizes = [one - other for one, other in zip(sizes, without.sizes(), strict=True)]
+    yield Sample("rocketmq_messages_in_total", count, labels)
+    yield Sample("rocketmq_throughput_in_total", size, labels)
+    yield Sample("rocketmq_message_size", Distribution(tuple(sizes), size), labels)
 
 
 def _find_declared_type(topics: BrokerTopics, topic: str) -> str:
