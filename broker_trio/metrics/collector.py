@@ -105,7 +105,7 @@ class _Intake(msgspec.Struct):
 
 
 class Scrape:
-    """Sorts the samples of one scrape: `add` each, then `finish`, then take the `pieces`."""
+    """Sorts the samples of one scrape: `add` all, then `finish`, then take the `pieces`."""
 
     def __init__(
         self,
@@ -129,14 +129,22 @@ class Scrape:
         self.dropped: dict[Key, None] = {}
         self.newly_dropped = 0
 
-    def add(self, item: Sample) -> None:
-        intake = self._intakes.get(item.name)
-        assert intake is not None, f"{item.name} is not in the catalogue of this process"
-        assert len(item.labels) == intake.label_count, f"{item.name}: labels {item.labels}"
-        key = key_of(item.name, item.labels)
-        assert key not in intake.candidates, f"{item} twice in one scrape"
-        intake.candidates[key] = intake.lines
-        intake.samples.append(item)
+    def add(self, samples: Iterable[Sample]) -> Iterator[None]:
+        """Add the samples of a source, in steps."""
+        for count, item in enumerate(samples, 1):
+            if item is PAUSE:
+                yield
+                continue
+            name, labels = item.name, item.labels
+            intake = self._intakes.get(name)
+            assert intake is not None, f"{name} is not in the catalogue of this process"
+            assert len(labels) == intake.label_count, f"{name}: labels {labels}"
+            key = key_of(name, labels)
+            assert key not in intake.candidates, f"{item} twice in one scrape"
+            intake.candidates[key] = intake.lines
+            intake.samples.append(item)
+            if not count % STEP_LINES:
+                yield
 
     def finish(self) -> Iterator[None]:
         """Admit the label sets that the catalogue lists, and the others while there is room."""
@@ -145,7 +153,7 @@ class Scrape:
                 key = key_of(family.name, labels)
                 candidates = self._intakes[family.name].candidates
                 if key not in candidates:
-                    self.add(Sample(family.name, zero_of(family), labels))
+                    yield from self.add([Sample(family.name, zero_of(family), labels)])
                 self._admit({key: candidates.pop(key)})
         for _, candidates in sorted(self._ranks.items()):
             if sum(candidates.values()) <= self._left:
@@ -250,13 +258,7 @@ class MetricsCollector(Collector):
         """
         scrape = Scrape(self._families, self._admitted, self._dropped, self._series_max)
         for source in (self._sample_previous_scrape, *self.sources):
-            for count, item in enumerate(source()):
-                if item is PAUSE:
-                    yield None
-                    continue
-                scrape.add(item)
-                if count % STEP_LINES == STEP_LINES - 1:
-                    yield None
+            yield from scrape.add(source())
             yield None
         yield from scrape.finish()
         self.dropped_series += scrape.newly_dropped

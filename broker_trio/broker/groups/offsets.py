@@ -195,6 +195,13 @@ class ConsumerOffsets:
             return popped.consumed
         return self.limit_to_stops(group, topic, queue_id, self.query(group, topic, queue_id))
 
+    def sum_consumed(self, group: str, topic: str) -> int:
+        """The sum of `consumed` over the queues in which the group has an offset."""
+        queues = self.table.get(f"{topic}@{group}", {})
+        if not self.popped.groups and group not in self.tags.groups:
+            return sum(queues.values())
+        return sum(self.consumed(group, topic, queue_id) for queue_id in queues)
+
     def limit_to_stops(self, group: str, topic: str, queue_id: int, offset: int) -> int:
         """Return the offset, or an earlier one from which a selected tag has to catch up."""
         if group not in self.tags.groups:

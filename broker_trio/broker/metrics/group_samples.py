@@ -80,7 +80,7 @@ def _lag(
     yield Sample("rocketmq_consumer_inflight_messages", lag - ready, labels)
     yield Sample("rocketmq_consumer_ready_messages", ready, labels)
     if committed:
-        consumed = sum([offsets.consumed(group, topic, queue_id) for queue_id in committed])
+        consumed = offsets.sum_consumed(group, topic)
         yield Sample("brokertrio_consumer_offset", consumed, (topic, group))
     unconsumed_ms: int | None = now_ms
     unpulled_ms: int | None = now_ms
