@@ -23,6 +23,7 @@ from broker_trio.ops.integrity.running import (
     judge_replicas,
     verify_replicas,
 )
+from broker_trio.runtime.structlog_alone import import_structlog_alone
 from broker_trio.wire.integrity import BYTES_PER_S_MIN, VERIFY_BYTES_PER_S, VerifyRequest
 
 BYTES_PER_S_MAX: Final = 1 << 40
@@ -136,6 +137,7 @@ def _confirm_giving_up(replicas: list[ReplicaResult], confirmation: Confirmation
 
 
 def _verify_directory(directory: Path, bytes_per_s: int, *, as_json: bool) -> None:
+    import_structlog_alone()
     # Only this form needs the modules of the store, which take 0.1 s to import.
     from broker_trio.ops.integrity.directory import verify_directory  # noqa: PLC0415
 

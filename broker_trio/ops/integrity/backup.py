@@ -2,11 +2,12 @@
 
 This is `verify --dir` for a backup in a directory (ops/backup/directory). The manifest's hashes
 show what has changed since the backup was taken. The records' own checks show what was already
-damaged then.
+damaged then. The log is read once for both.
 """
 
 import hashlib
 from bisect import bisect_right
+from collections import defaultdict
 from contextlib import closing
 from pathlib import Path
 from typing import Final, final
@@ -31,6 +32,21 @@ OTHER_BACKUPS_MAX: Final = 100
 
 
 @final
+class FileHash:
+    """The hash of the first `size` bytes of a file."""
+
+    def __init__(self) -> None:
+        self.size = 0
+        self.digest = hashlib.sha256()
+
+    def add(self, position: int, data: bytes) -> None:
+        """Take the bytes at `position` if they continue the hash."""
+        if position == self.size:
+            self.digest.update(data)
+            self.size += len(data)
+
+
+@final
 class BackupLog:
     """Implements `ClosedLog` for a backup. Raises `Failure` for a bad manifest."""
 
@@ -40,12 +56,13 @@ class BackupLog:
         self.manifest.require_whole_log(str(directory / MANIFEST))
         self.segment_bytes = self.manifest.segment_bytes
         self._disk = RealDisk(str(directory), read_only=True)
-        self._pieces = [
-            Segment(self._disk, file.path, file.begin, file.size) for file in self.manifest.pieces
-        ]
+        self._pieces = self.manifest.pieces
+        self._hashes: defaultdict[str, FileHash] = defaultdict(FileHash)
 
     def _find_piece(self, position: int) -> Segment:
-        return self._pieces[bisect_right(self._pieces, position, key=lambda piece: piece.base) - 1]
+        """Return a new `Segment`, which the caller may close while another one reads."""
+        file = self._pieces[bisect_right(self._pieces, position, key=lambda one: one.begin) - 1]
+        return Segment(self._disk, file.path, file.begin, file.size)
 
     def path_of(self, position: int) -> str:
         return self._find_piece(position).path
@@ -57,9 +74,18 @@ class BackupLog:
         data = b""
         while self.manifest.begin <= (position := begin + len(data)) < min(end, self.manifest.end):
             with closing(self._find_piece(position)) as piece:
-                part, _ = await piece.read(position, min(end, piece.end) - position)
+                size = min(end, piece.end) - position
+                part, _ = await piece.read(position, size, from_device=True)
             data += part
         return LogChunk(begin, data, decode_pages(range(begin, end, PAGE_SPAN), b""))
+
+    def note_chunk(self, chunk: LogChunk) -> None:
+        """Hash the chunk's bytes, so that `check_file` need not read them again."""
+        position = chunk.begin
+        while position < chunk.end:
+            piece = self._find_piece(position)
+            self._hashes[piece.path].add(position - piece.base, chunk.slice(position, piece.end))
+            position = piece.end
 
     async def ends_at(self, position: int) -> bool:
         return False  # The manifest has the end.
@@ -73,22 +99,22 @@ class BackupLog:
             return "the file is missing"
         if (size := self._disk.stat(file.path).size) != file.size:
             return f"it has {size} bytes, and {file.size} were written"
-        digest = hashlib.sha256()
+        hashed = self._hashes[file.path]
         with closing(Segment(self._disk, file.path, 0, size)) as content:
-            for position in range(0, size, HASHED_AT_ONCE):
+            for position in range(hashed.size, size, HASHED_AT_ONCE):
                 data, _ = await content.read(
                     position, min(HASHED_AT_ONCE, size - position), from_device=True
                 )
-                digest.update(data)
+                hashed.add(position, data)
                 await note_read(len(data), size)
-        return "" if digest.hexdigest() == file.sha256 else "it does not match its sha256"
+        return "" if hashed.digest.hexdigest() == file.sha256 else "it does not match its sha256"
 
 
-async def verify_backup(directory: Path, note_read: NoteRead) -> DirectoryResult:
+async def verify_backup(directory: Path, note_read: NoteRead, bytes_per_s: int) -> DirectoryResult:
     """Verify a backup, and look for good copies in the backups beside it. Raises `Failure`."""
     log = BackupLog(directory)
     manifest = log.manifest
-    total_bytes = sum(file.size for file in manifest.files) + manifest.end - manifest.begin
+    total_bytes = sum(file.size for file in manifest.files)
 
     async def note_part(size: int, _part_bytes: int) -> None:
         await note_read(size, total_bytes)
@@ -96,7 +122,7 @@ async def verify_backup(directory: Path, note_read: NoteRead) -> DirectoryResult
     result = DirectoryResult(
         kind="backup", directory=str(directory), begin=manifest.begin, end=manifest.end
     )
-    await LogCheck(log, result, note_part).run()
+    await LogCheck(log, result, note_part, bytes_per_s).run()
     changed = {}
     for file in manifest.files:
         if problem := await log.check_file(file, note_part):

@@ -55,7 +55,7 @@ async def _verify_by_kind(disk: RealDisk, note_read: NoteRead, pace: ScrubPace) 
     """
     names = disk.list("")
     if MANIFEST in names:
-        return await verify_backup(Path(disk.root), note_read)
+        return await verify_backup(Path(disk.root), note_read, pace.bytes_per_s)
     if COMMIT_LOG_DIRECTORY not in names and not disk.exists(WATERMARKS_PATH):
         # The user may have named a broker's directory of `up`, which has the store in store/.
         below = f"broker-trio verify --dir {quote(disk.root + '/store')}"

@@ -8,7 +8,7 @@ broker's background check does. In any other chunk, each record is *graded* (jud
 damaged) as a repair would grade it. So the list is what a broker without another copy would lose.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Literal, Protocol, final
 
 import msgspec
@@ -19,10 +19,15 @@ from broker_trio.ops.integrity.texts import describe_amount
 from broker_trio.store.checksums.chunks import LogChunk
 from broker_trio.store.checksums.pages import PAGE_SPAN
 from broker_trio.store.entry import Entry
+from broker_trio.store.integrity.chunk_reader import (
+    SCRUBBED_AT_ONCE,
+    ChunkReader,
+    open_chunk_reader,
+)
 from broker_trio.store.integrity.copies import Grade, SegmentCopy
 from broker_trio.store.integrity.findings import RUNS_LISTED_MAX
 from broker_trio.store.integrity.lost_messages import join_runs, list_messages
-from broker_trio.store.integrity.segment_scrub import SCRUBBED_AT_ONCE, RecordWalk
+from broker_trio.store.integrity.segment_scrub import RecordWalk
 from broker_trio.store.log.placeholders import LostRecord, is_placeholder
 from broker_trio.store.queues.adding import HIDDEN
 from broker_trio.store.queues.repair.stopped import StoppedQueuesCheck
@@ -88,6 +93,10 @@ class ClosedLog(Protocol):
         """Read bytes of one segment, from the beginning of a page of checksums."""
         ...
 
+    def note_chunk(self, chunk: LogChunk) -> None:
+        """See each chunk that is checked, in the order of the log."""
+        ...
+
     async def ends_at(self, position: int) -> bool:
         """Return whether the lack of a record here is the log's end rather than damage."""
         ...
@@ -111,12 +120,14 @@ class LogCheck:
         log: ClosedLog,
         result: DirectoryResult,
         note_read: NoteRead,
+        bytes_per_s: int,
         queues: StoppedQueuesCheck | None = None,
     ) -> None:
         self._queues = queues
         self._log = log
         self._result = result
         self._note_read = note_read
+        self._bytes_per_s = bytes_per_s
         self._damaged_to = 0
 
     async def run(self) -> None:
@@ -125,7 +136,8 @@ class LogCheck:
         while base < result.end:
             end = min(base + self._log.segment_bytes, result.end)
             file_end = self._log.find_file_end(base, end)
-            await self._check_segment(base, file_end)
+            async with open_chunk_reader(self._log.read, file_end, self._bytes_per_s) as reader:
+                await self._check_segment(reader, base, file_end)
             if file_end < min(end, result.end):
                 problem = (
                     "the file is missing or empty" if file_end == base else "the file is too short"
@@ -133,7 +145,7 @@ class LogCheck:
                 await self._note_damage(range(file_end, end), problem)
             base = end
 
-    async def _check_segment(self, base: int, end: int) -> None:
+    async def _check_segment(self, reader: ChunkReader, base: int, end: int) -> None:
         """Check one segment chunk by chunk, up to `end`.
 
         A chunk has `damage` if it is unreadable or fails its checksums. `walk` splits the other
@@ -148,11 +160,11 @@ class LogCheck:
             if begin >= result.end:  # The grading has found that the log ends before this chunk.
                 return
             stop = min(begin + SCRUBBED_AT_ONCE, end)
-            chunk = await self._log.read(begin, stop)
+            chunk = await reader.read(begin)
+            self._log.note_chunk(chunk)
             damage = chunk.find_damage()
             entries = [] if damage else walk.feed(chunk)
-            for entry in entries:
-                self._note_record(entry)
+            self._note_records(entries)
             if self._queues is not None:
                 await self._queues.take(entries)
             if damage or walk.flaw is not None:
@@ -175,7 +187,7 @@ class LogCheck:
             record = await copy.grade(position)
             if record.grade is not Grade.DAMAGED:
                 if record.info is not None:
-                    self._note_record(record.info)
+                    self._note_records([record.info])
                 position += len(record.data)
             elif await self._log.ends_at(position):
                 self._result.end = position
@@ -187,11 +199,14 @@ class LogCheck:
                 position = end
         return position
 
-    def _note_record(self, record: RecordInfo | Entry) -> None:
+    def _note_records(self, records: Sequence[RecordInfo | Entry]) -> None:
+        if records:
+            self._result.good_end = records[-1].physical_offset + records[-1].size
+        for placeholder in filter(is_placeholder, records):
+            self._note_lost(placeholder)
+
+    def _note_lost(self, record: RecordInfo | Entry) -> None:
         result = self._result
-        result.good_end = record.physical_offset + record.size
-        if not is_placeholder(record):
-            return
         result.lost_count += 1
         if len(result.lost) < LISTED_MAX:
             lost = LostRecord(
@@ -202,7 +217,7 @@ class LogCheck:
                 record.queue_offset,
             )
             finding = self._describe(
-                range(lost.position, result.good_end), "it was given up earlier"
+                range(lost.position, lost.position + lost.size), "it was given up earlier"
             )
             result.lost.append(
                 msgspec.structs.replace(_name_messages(finding, join_runs([lost])), outcome="lost")

@@ -45,7 +45,7 @@ async def verify_store(disk: Disk, note_read: NoteRead, pace: ScrubPace) -> Dire
     with closing(StoppedLog(disk, _find_segment_bytes(disk, marks))) as log:
         span = await log.find_range(marks)
         result = DirectoryResult(kind="store", directory=disk.root, begin=span.start, end=span.stop)
-        await LogCheck(log, result, note_read, queues).run()
+        await LogCheck(log, result, note_read, pace.bytes_per_s, queues).run()
     queue_findings = await queues.finish()
     if not queues.compared_count:
         result.unchecked.append("the consume queues: nothing shows which entries were on disk")
@@ -200,6 +200,9 @@ class StoppedLog:
         return chunk._replace(
             pages=[page.cut(max(page.begin, self._summed_end)) for page in chunk.pages]
         )
+
+    def note_chunk(self, chunk: LogChunk) -> None:
+        """Do nothing, because a store's files have no hashes."""
 
     async def ends_at(self, position: int) -> bool:
         if position < self.durable_end or await find_later(self._segments, position) is not None:

@@ -22,12 +22,12 @@ class ScrubPace:
     """Limits the rate at which a pass reads."""
 
     def __init__(self, bytes_per_s: int) -> None:
-        self._bytes_per_s = bytes_per_s
+        self.bytes_per_s = bytes_per_s
         self._read_at = trio.current_time()
 
     async def spend(self, size: int) -> None:
         """Sleep after a read of `size` bytes to keep the rate. Lost time is not made up for."""
-        due_at = self._read_at + max(size, READ_BYTES_MIN) / self._bytes_per_s
+        due_at = self._read_at + max(size, READ_BYTES_MIN) / self.bytes_per_s
         self._read_at = max(due_at, trio.current_time())
         await trio.sleep_until(self._read_at)
 

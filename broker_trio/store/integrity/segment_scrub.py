@@ -10,10 +10,14 @@ whose records have passed their own checks.
 from collections.abc import Callable, Sequence
 from typing import Final, final
 
-from broker_trio.store.checksums.chunks import LogChunk, adopt_checksums, read_chunk
-from broker_trio.store.checksums.pages import PAGE_SPAN
+from broker_trio.store.checksums.chunks import LogChunk, adopt_checksums, are_complete, read_chunk
 from broker_trio.store.entry import Entry
 from broker_trio.store.integrity.checks import ScrubPace, SegmentCheck
+from broker_trio.store.integrity.chunk_reader import (
+    SCRUBBED_AT_ONCE,
+    ChunkReader,
+    open_chunk_reader,
+)
 from broker_trio.store.integrity.patching import SegmentPatcher
 from broker_trio.store.integrity.repair import LogRepair
 from broker_trio.store.log.commit_log import CommitLog
@@ -21,7 +25,6 @@ from broker_trio.store.log.scan import RECORD_BYTES_MAX, read_entries
 from broker_trio.store.log.suspects import SuspectRange
 from broker_trio.wire.records.record import Blank, Damage, Flaw, check_record
 
-SCRUBBED_AT_ONCE: Final = 8 * PAGE_SPAN  # From 512 KiB on, each buffer would be mapped anew.
 ATTEMPTS_MAX: Final = 3
 
 
@@ -97,21 +100,8 @@ class SegmentScrub:
 
     async def run(self, pace: ScrubPace, on_progress: Callable[[int], None]) -> bool:
         """Verify and repair the segment, and return whether it has no damage now."""
-        position = self._segment.base
-        while position < self._end:
-            stop = min(position + SCRUBBED_AT_ONCE, self._end)
-            chunk = await read_chunk(
-                self._segment, self._log.checksums, position, stop, from_device=True
-            )
-            self._patcher.check_unchanged()
-            suspect = await self._verify(chunk)
-            if suspect is not None and await self._have_repaired(suspect):
-                position = self._log.checksums.page_of(min(position, self._walk.position))
-                self._walk = RecordWalk(self._walk.position, self._segment.end, self._end)
-            else:
-                position = stop
-            on_progress(position)
-            await pace.spend(len(chunk.data))
+        async with open_chunk_reader(self._read, self._end, pace.bytes_per_s) as reader:
+            await self._verify_chunks(reader, pace, on_progress)
         if self._leaves_damage:
             return False
         for check in self._checks:
@@ -121,6 +111,32 @@ class SegmentScrub:
             # A killed process may have left a repair without its fsync, which reads as intact.
             await self._patcher.flush()
         return True
+
+    async def _verify_chunks(
+        self, reader: ChunkReader, pace: ScrubPace, on_progress: Callable[[int], None]
+    ) -> None:
+        position = self._segment.base
+        while position < self._end:
+            chunk = await reader.read(position)
+            self._patcher.check_unchanged()
+            suspect = await self._verify(chunk)
+            if suspect is not None and await self._have_repaired(suspect):
+                position = self._log.checksums.page_of(min(position, self._walk.position))
+                self._walk = RecordWalk(self._walk.position, self._segment.end, self._end)
+                reader.forget()
+            else:
+                position = min(position + SCRUBBED_AT_ONCE, self._end)
+            on_progress(position)
+            await pace.spend(len(chunk.data))
+
+    async def _read(self, begin: int, end: int) -> LogChunk:
+        checksums = self._log.checksums
+        if end - begin > SCRUBBED_AT_ONCE:
+            pages = await checksums.load(begin, end)
+            # Missing checksums must be adopted from fresh bytes, which no repair has changed since.
+            if not are_complete(pages, end):
+                end = begin + SCRUBBED_AT_ONCE
+        return await read_chunk(self._segment, checksums, begin, end, from_device=True)
 
     async def _verify(self, chunk: LogChunk) -> SuspectRange | None:
         """Check a chunk's checksums and then its records. Return the first damage, or None."""

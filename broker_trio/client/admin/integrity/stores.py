@@ -28,6 +28,7 @@ from broker_trio.wire.integrity import (
 
 FIRST_POLL_S: Final = 0.02
 POLL_S: Final = 0.5
+POLL_GROWTH: Final = 1.1  # The end is noticed late by a tenth of the time so far, at most.
 SILENCE_S_MAX: Final = 30.0
 
 
@@ -77,7 +78,7 @@ class Stores:
         pause_s = FIRST_POLL_S
         while True:
             await anyio.sleep(pause_s)
-            pause_s = min(2 * pause_s, POLL_S)
+            pause_s = min(POLL_GROWTH * pause_s, POLL_S)
             # The pass may run for hours. The wait is given up only if the pass has not been seen
             # running for `SILENCE_S_MAX`, because the broker is silent or works on something else.
             is_overdue = anyio.current_time() - seen_at > SILENCE_S_MAX

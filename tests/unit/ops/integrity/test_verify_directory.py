@@ -17,6 +17,7 @@ from broker_trio.ops.errors import Failure
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.store import snapshot
 from broker_trio.store.config import StoreConfig
+from broker_trio.store.log.segments import Segment
 from broker_trio.store.recovery.watermarks import WATERMARKS_PATH, Watermarks
 from tests.interop.damage import BORN_TIME, flip_bit
 from tests.sim.store.store_workload import ASYNC, draft, running
@@ -196,6 +197,26 @@ def test_unverified_backup_shows_the_damage_of_its_source_and_who_has_a_copy(
     assert finding["obstacle"].startswith(f"{tmp_path}/good has a good copy")
     flip_bit(tmp_path / "good", b"body 20", 1)
     assert verify(tmp_path / "bad", 1)["damaged"][0]["obstacle"].startswith("no other backup")
+
+
+def test_log_of_a_backup_is_read_once_for_its_records_and_its_hashes(store, tmp_path, monkeypatch):
+    end = verify(store, 0)["end"]
+    FakeReplica(monkeypatch, ConfirmedEnd(end))
+    run_backup(data=str(store), folder=str(tmp_path / "backup"), piece_bytes=1_500)
+    sizes = []
+    read = Segment.read
+
+    async def note_read(segment, offset, size, **options):
+        if segment.path.startswith("log/"):
+            sizes.append(size)
+        return await read(segment, offset, size, **options)
+
+    monkeypatch.setattr(Segment, "read", note_read)
+    verify(tmp_path / "backup", 0)
+    assert sum(sizes) == end
+    flip_bit(tmp_path / "backup", b"body 20", BORN_TIME)  # No check of a record sees that.
+    (finding,) = verify(tmp_path / "backup", 1)["damaged"]
+    assert finding["problem"] == "it does not match its sha256"
 
 
 def test_drill_damages_only_its_own_message_and_reverts_only_that_damage(store, tmp_path):
