@@ -30,7 +30,7 @@ from broker_trio.wire.records.record import (
     Flaw,
     RecordInfo,
     check_record,
-    decode_record,
+    decode_records,
 )
 from broker_trio.wire.tables import decode_topics_file
 
@@ -196,7 +196,7 @@ class SavedLog:
         # The first record is longer than what was read, so read all of it.
         if isinstance(first, Damage) and first.flaw is Flaw.CUT:
             data = self._read_bytes(part, begin, min(first.size, RECORD_BYTES_MAX))
-        messages = []
+        wanted = []
         at = 0
         while at < min(len(data), span.stop - begin):
             record = check_record(data, at, begin + at)
@@ -207,9 +207,9 @@ class SavedLog:
                     break
                 raise Failure(f"{part.entry.name} has no valid record at offset {begin}: {record}")
             if isinstance(record, RecordInfo) and (is_wanted is None or is_wanted(record)):
-                messages.append(decode_record(data, at))
+                wanted.append(data[at : at + record.size])
             at += record.size
-        return messages, range(begin + at, span.stop)
+        return decode_records(b"".join(wanted)), range(begin + at, span.stop)
 
     def _read_bytes(self, part: SavedSpan, begin: int, size: int) -> bytes:
         end = min(begin + size, part.span.stop)

@@ -1,4 +1,4 @@
-"""A backup asks for a pass over the newest segments, which must not undo the daily one."""
+"""A backup may ask for a pass over the newest segments, which must not undo the daily one."""
 
 from contextlib import closing
 
