@@ -66,6 +66,8 @@ def page() -> str:
     for title, families in SECTIONS:
         parts.append(f"\n## {title}\n\n| metric | meaning |\n|---|---|\n")
         parts += [row(family) for family in families if family.status is FamilyStatus.NOW]
+        if later := [f"`{one.name}`" for one in families if one.status is FamilyStatus.LATER]:
+            parts.append(f"\nNot exposed: {', '.join(later)}.\n")
         if families is catalogue.NATIVE_FAMILIES:
             reasons = dict.fromkeys(one.why for one in DIFFERENCES)
             parts += [COMPARED, *[f"- {why}\n" for why in reasons]]
@@ -79,7 +81,7 @@ def row(family: Family) -> str:
         for name, value in zip(family.labels, values, strict=True):
             if value not in known[name]:
                 known[name].append(value)
-    labels = f"{{{','.join(family.labels)}}}" if family.labels else ""
+    labels = f" `{{{','.join(family.labels)}}}`" if family.labels else ""
     usual = MetricKind.COUNTER if family.name.endswith("_total") else MetricKind.GAUGE
     kind = "" if family.kind is usual else f" ({family.kind})"
     text = family.help
@@ -89,4 +91,4 @@ def row(family: Family) -> str:
             text += f" `{name}`: {', '.join(found)}."
     if family.kind is MetricKind.HISTOGRAM and family.buckets != USUAL_BUCKETS:
         text += f" Buckets: {write_buckets(family.buckets)}."
-    return f"| `{family.name}{labels}`{kind} | {text} |\n"
+    return f"| `{family.name}`{labels}{kind} | {text} |\n"
