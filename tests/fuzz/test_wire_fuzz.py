@@ -22,6 +22,7 @@ from broker_trio.wire.records.batch import decode_batch
 from broker_trio.wire.records.properties import find_property, parse_properties, tags_code_of
 from broker_trio.wire.records.record import check_record, decode_records
 from broker_trio.wire.replication import FRAME_BYTES_MAX, FrameKind, ReplicationFrames, _decode
+from broker_trio.wire.sends.born_times import decode_born_times, encode_born_times
 from tests.fuzz.mutate import FuzzerFoundError, hunt
 from tests.seeds import drawn
 from tests.unit.wire import replication_frames as replication
@@ -95,6 +96,10 @@ def properties(data):
     tags_code_of(data)
 
 
+def born_times(data):
+    decode_born_times(data.decode(errors="replace"))
+
+
 def identifiers(data):
     decode_message_id(data.decode("latin-1"))
 
@@ -134,6 +139,7 @@ DECODERS = {
     "records": (records, RECORDS),
     "batch": (decode_batch, [BATCH_ITEM, BATCH_ITEM * 3]),
     "properties": (properties, PROPERTIES),
+    "born times": (born_times, [encode_born_times([1_700_000_000_000, 0, -1]).encode()]),
     "json": (names_and_texts, TEXTS),
     "cbor": (cbor.loads, CBORS),
     "host": (decode_host, [b"\x7f\0\0\1\0\0\x2a\x9f", b"\x20\1" + b"\0" * 18]),

@@ -1,5 +1,6 @@
 """Pages through one broker's messages with a key, from the newest to the oldest."""
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -7,6 +8,7 @@ from msgspec.structs import replace
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import MessageExt
+from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.headers.query import QueryMessageRequestHeader, QueryMessageResponseHeader
 from broker_trio.wire.records.record import decode_records
@@ -17,6 +19,9 @@ UNIQUE_PAGE_MAX: Final = 32  # the same for a producer's message id
 PAGES_MAX: Final = 256
 BYTES_MAX: Final = 64 << 20  # of one broker's messages; the search stops beyond it
 
+Keep = Callable[[MessageExt], MessageExt]
+"""Returns what is to be kept of a message, while later pages are read."""
+
 
 class KeyMatches(NamedTuple):
     """A broker's newest messages with a key. `cut` says why its search ended early, if it did."""
@@ -25,26 +30,23 @@ class KeyMatches(NamedTuple):
     cut: str = ""
 
 
-async def search_key(calls: Calls, header: QueryMessageRequestHeader, address: str) -> KeyMatches:
+async def search_key(
+    calls: Calls, header: QueryMessageRequestHeader, keep: Keep | None, address: str
+) -> KeyMatches:
     """Find `header.max_num` messages, or all if there are fewer. Raises `ClientError`."""
     found: list[MessageExt] = []
     below = LOG_END
     for _ in range(PAGES_MAX):
-        response = await calls.ask(
-            address,
-            RequestCode.QUERY_MESSAGE,
-            replace(header, max_num=min(header.max_num - len(found), PAGE_MAX), below=below),
-            accept=(ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND),
-        )
-        if response.code == ResponseCode.SUCCESS:
-            found += decode_records(response.body)
+        asked = replace(header, max_num=min(header.max_num - len(found), PAGE_MAX), below=below)
+        page, ext = await _read_page(calls, asked, keep, address)
+        found += page
         if len(found) >= header.max_num:
             return KeyMatches(found)
         # Brokers of Apache and of 0.13.0 cannot continue a search.
-        if "nextBelow" not in response.ext:
+        if "nextBelow" not in ext:
             is_full = len(found) >= (UNIQUE_PAGE_MAX if header.unique_key_query else PAGE_MAX)
             return KeyMatches(found, f"it returns only its newest {len(found)}" if is_full else "")
-        fields = from_ext(response.ext, QueryMessageResponseHeader)
+        fields = from_ext(ext, QueryMessageResponseHeader)
         if fields.is_cut:
             break
         if not fields.next_below:
@@ -53,3 +55,13 @@ async def search_key(calls: Calls, header: QueryMessageRequestHeader, address: s
             return KeyMatches(found, f"it has more than {BYTES_MAX >> 20} MiB with this key")
         below = fields.next_below
     return KeyMatches(found, "its search of the key index ended before the oldest entry")
+
+
+async def _read_page(
+    calls: Calls, header: QueryMessageRequestHeader, keep: Keep | None, address: str
+) -> tuple[list[MessageExt], Ext]:
+    """Return the messages and the response's fields, so that its body is freed at once."""
+    accept = (ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND)
+    response = await calls.ask(address, RequestCode.QUERY_MESSAGE, header, accept=accept)
+    page = decode_records(response.body) if response.code == ResponseCode.SUCCESS else []
+    return page if keep is None else list(map(keep, page)), response.ext

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, Self, final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.key_search import search_key
+from broker_trio.client.admin.key_search import Keep, search_key
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.partial import report_limit, report_problems
 from broker_trio.client.admin.problems import BadPlace, ForeignMessageId, NoSuchMessage
@@ -114,13 +114,15 @@ class Messages:
         end_ms: int = LATEST_MS,
         count_max: int | None = None,
         brokers: Mapping[str, str] | None = None,
+        keep: Keep | None = None,
     ) -> list[MessageExt]:
         """The newest `count_max` messages with this key, from all brokers, oldest first.
 
         Without `count_max`, more than 64 make the answer partial. `unique`: the key is a producer's
-        message id. `brokers`: the addresses to ask by name, instead of the topic's. Raises
-        `NoRoute`, and `BrokerRefused` while a broker that may have such a message is still building
-        its key index, as after a restore.
+        message id. `brokers`: the addresses to ask by name, instead of the topic's. `keep` replaces
+        each message as it arrives, for example by one without its body. Raises `NoRoute`, and
+        `BrokerRefused` while a broker that may have such a message is still building its key index,
+        as after a restore.
         """
         limit = COUNT_DEFAULT if count_max is None else count_max
         header = QueryMessageRequestHeader(
@@ -132,7 +134,7 @@ class Messages:
             unique_key_query=unique,
         )
         addresses = brokers or await self._brokers.readable_of_topic(topic)
-        asked = await ask_each(addresses, partial(search_key, self._calls, header))
+        asked = await ask_each(addresses, partial(search_key, self._calls, header, keep))
         found = _by_store_time(one.messages for one in asked.answers.values())
         # SYSTEM_BUSY comes from a broker that is building its key index. That passes, so it is an
         # error, unless the one message with this unique key was found elsewhere.

@@ -6,9 +6,9 @@ offsets of its own.
 """
 
 from collections.abc import Callable
-from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
 from starlette.responses import RedirectResponse, Response
 
 from broker_trio.client.admin.lite.messages import LiteTopicReader
@@ -63,15 +63,35 @@ async def browse(visit: Visit) -> Response:
     await visit.read_bodies()
     if not visit.text("key"):
         return await _scan(visit, select, since_ms, until_ms)
-    admin = visit.cluster.admin
     rows = list[MessageRow]()
-    by_key = partial(admin.messages.by_key, begin_ms=since_ms or 0, end_ms=until_ms or LATEST_MS)
+    span_ms = (since_ms or 0, until_ms or LATEST_MS)
     # One broker at a time, since each may respond with 8 MiB.
-    for name, address in (await admin.brokers.readable_of_topic(visit.name)).items():
-        query = by_key(visit.name, visit.text("key"), brokers={name: address})
-        rows += [row for one in await visit.part(name, query) or () if (row := select(one, name))]
+    for name, address in (await visit.cluster.admin.brokers.readable_of_topic(visit.name)).items():
+        rows += await visit.part(name, _search_key(visit, select, span_ms, name, address)) or ()
     rows.sort(key=lambda row: -row.stored_ms)
     return visit.render("messages", rows=rows, feed=None)
+
+
+async def _search_key(
+    visit: Visit, select: Select, span_ms: tuple[int, int], broker: str, address: str
+) -> list[MessageRow]:
+    """The rows of one broker's messages with the key. No body is kept beyond its response."""
+    rows: dict[int, MessageRow | None] = {}
+
+    def make_row(message: MessageExt) -> MessageExt:
+        rows[message.physical_offset] = select(message, broker)
+        return replace(message, stored_body=b"")
+
+    begin_ms, end_ms = span_ms
+    found = await visit.cluster.admin.messages.by_key(
+        visit.name,
+        visit.text("key"),
+        begin_ms=begin_ms,
+        end_ms=end_ms,
+        brokers={broker: address},
+        keep=make_row,
+    )
+    return [row for message in found if (row := rows[message.physical_offset])]
 
 
 def _select(visit: Visit) -> Select:
