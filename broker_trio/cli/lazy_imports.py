@@ -7,7 +7,7 @@ Older Pythons import all of it, so no code may depend on when a module is import
 import sys
 from typing import Final
 
-LAZY_PACKAGES: Final = frozenset({"broker_trio", "rich"})
+LAZY_PACKAGES: Final = frozenset({"broker_trio", "markdown_it", "rich"})
 
 
 def _may_be_lazy(importer: str | None, imported: str, _names: object) -> bool:

@@ -128,9 +128,10 @@ HIDDEN: Final = frozenset(
 """Commands that work and are in the reference, but that no help, suggestion or completion names."""
 LAZY: Final = frozenset(
     {*SECTIONS["Every day"], *SECTIONS["Messages and clients"], *SECTIONS["Failures and repair"]}
-    | {"record-run", "canary"}  # The canary would keep 10 MB of modules that it never uses.
+    | {"record-run"}
+    | {"canary", "console"}  # Each would keep over 10 MB of modules that it never uses.
 )
-"""Commands whose imports are lazy. No server or measurement may stall for a late import."""
+"""Commands whose imports are lazy. No send, pull or measurement may stall for a late import."""
 NOT_LAZY: Final = frozenset({"up", "backup ship", "backup drill"})
 """The exceptions among `LAZY`, which run for long."""
 
