@@ -6,7 +6,7 @@ async function that starts servers and clients, injects faults, and raises if a 
 broker_trio/sim has the simulated machines, disks, networks and clocks. cluster/ starts the real
 servers there, with clients; scenarios/ breaks them; checkers/ judge what the clients saw.
 
-A name such as I1 or I19 is an invariant of docs/internals/promises-proved.md. T1, T2, … and
+A name such as I1 or I19 is an invariant of tests/simulator/invariants.py. T1, T2, … and
 "failover rule 9" refer to docs/internals/failover-rules.md. A *planted bug* is one that a test puts
 into a broker, to prove that the checkers would find it: a scenario calls its argument `plant` with
 each broker, and the default, `sound`, puts none.

@@ -1,1 +1,1 @@
-"""Checks the history of a simulated run against the rules of docs/internals/promises-proved.md."""
+"""Checks the history of a simulated run against the rules of tests/simulator/invariants.py."""

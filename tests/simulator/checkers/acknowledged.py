@@ -8,7 +8,7 @@ Each acknowledgement names the durability that it reached, which decides what ma
 
 A refused message must not be stored, because its producer may send it again. Scenarios pass these
 checkers to `judge`, which calls each with the run's `History`: every send, and the final contents
-of all queues. I1 and I20 are the invariants' numbers in docs/internals/promises-proved.md.
+of all queues. I1 and I20 are the invariants' numbers in tests/simulator/invariants.py.
 
 Every body is unique, so it identifies its send. A *message's position*, the first four fields of a
 `FinalMessage`, is its broker, topic, queue id and offset.

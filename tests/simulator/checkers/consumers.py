@@ -2,7 +2,7 @@
 
 Each class checks one invariant against the run's `History`, the record of all sends, deliveries and
 final queue contents, and raises `Violation`. Scenarios choose the checkers that apply. Numbers such
-as I7 are those of docs/internals/promises-proved.md.
+as I7 are those of tests/simulator/invariants.py.
 
 Every body is unique, so it identifies its send. `history.final` lists the stored messages, whose
 first fields are broker, topic and queue id (`[:3]`, the queue) and offset (`[:4]`, the position).

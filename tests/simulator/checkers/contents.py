@@ -2,7 +2,7 @@
 
 Each class checks one invariant against the run's `History`, the record of all sends, deliveries and
 final queue contents, and raises `Violation`. An *attempt* is one try to send a message; its body is
-unique. Numbers such as I2 are those of docs/internals/promises-proved.md.
+unique. Numbers such as I2 are those of tests/simulator/invariants.py.
 
 `history.final` lists the messages that are stored at the end. Their first fields are broker, topic
 and queue id (`[:3]`, the queue) and offset (`[:4]`, the position). Scenarios choose the checkers

@@ -16,7 +16,7 @@ An epoch record excuses only the loss of messages sent before it came into force
 master keeps acknowledging sends, the loss of those messages is a violation.
 
 Each checker reads the run's `History` (all sends, deliveries and final queue contents), and raises
-`Violation` with an invariant's number from docs/internals/promises-proved.md. `PairWatch` has
+`Violation` with an invariant's number from tests/simulator/invariants.py. `PairWatch` has
 collected the epoch records during the run. A position (`[:4]`) is broker, topic, queue id and
 offset.
 """

@@ -8,7 +8,7 @@ that was sent back after n retries must have appeared:
 
 Scenarios run the checker on the `History`, their record of all deliveries, send-backs and final
 queue contents. A body identifies its message. I4 is that invariant's number in
-docs/internals/promises-proved.md, and I12 says that a delay ends neither early nor late.
+tests/simulator/invariants.py, and I12 says that a delay ends neither early nor late.
 """
 
 from typing import Final, final

@@ -12,7 +12,7 @@ Each check raises `AssertionError` with the name of the first wrong message:
 The log is read by its own scanner and the queues by their own reader, so a bug in one of them shows
 as a difference from the journal.
 
-I1 to I5 are the invariants' numbers in docs/internals/promises-proved.md. A `Draft` is a message as
+I1 to I5 are the invariants' numbers in tests/simulator/invariants.py. A `Draft` is a message as
 it was given to the store, and `Appended` holds the offsets that the store gave it.
 """
 

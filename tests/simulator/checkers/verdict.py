@@ -5,7 +5,7 @@ Each scenario picks its checkers, and `judge` runs them:
     for checker in checkers: checker.check(history)    raises Violation for the first broken rule
 
 A checker reads nothing but a `History`, so that unit tests can give it one made by hand. The
-numbered invariants are in docs/internals/promises-proved.md.
+numbered invariants are in tests/simulator/invariants.py.
 """
 
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ from tests.simulator.cluster.history import AttemptOutcome, History
 
 
 class Violation(AssertionError):
-    """A rule was broken; `invariant` is its number in docs/internals/promises-proved.md."""
+    """A rule was broken; `invariant` is its number in tests/simulator/invariants.py."""
 
     def __init__(self, invariant: str, what: str) -> None:
         super().__init__(f"{invariant}: {what}")

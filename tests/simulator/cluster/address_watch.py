@@ -7,7 +7,7 @@ decisions with the true state of the replica's disk and its lease.
 
 A host may *claim the address* (start to hold it) or *keep* it (go on holding it). After a planned
 change of master, the old one forwards sends and may keep the address for `DRAIN_S_MAX` longer. I23
-is the invariant's number in docs/internals/promises-proved.md.
+is the invariant's number in tests/simulator/invariants.py.
 """
 
 from typing import Final, final

@@ -1,6 +1,6 @@
 """Checks that a simulated pair fails over by itself when it must, and only then.
 
-The two invariants, by their numbers in docs/internals/promises-proved.md, are:
+The two invariants, by their numbers in tests/simulator/invariants.py, are:
 
     I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
     I22   no replica takes over from a healthy master, or degrades unheard

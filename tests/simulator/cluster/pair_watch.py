@@ -18,7 +18,7 @@ most nameservers have accepted it. The rules are in docs/internals/failover-rule
 
 The watch also keeps every epoch record that came into force, for the checkers at the run's end.
 
-docs/internals/promises-proved.md lists the invariants by number.
+tests/simulator/invariants.py lists the invariants by number.
 
 An emptied disk loses its store id. A replica's `machine` is its failover state machine, and
 `machine.kept` the state that it has saved to disk. `may_write` returns None if the replica is a

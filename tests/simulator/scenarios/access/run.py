@@ -4,7 +4,7 @@ The simulated scenarios of this package share `AccessRun`. *Root* is an operator
 host, who signs requests with the cluster secret instead of an account.
 
 `load` is the pair with its clients, and `secured` their accounts and certificates. I34 is the
-invariant's number in docs/internals/promises-proved.md.
+invariant's number in tests/simulator/invariants.py.
 """
 
 from typing import Final, final

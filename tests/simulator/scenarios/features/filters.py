@@ -6,7 +6,7 @@ function that injects faults and returns once all is repaired; `repeat_during` k
 meanwhile.
 
 A wrong or missing message raises `Violation` with I31, the invariant's number in
-docs/internals/promises-proved.md. A *held pull* is one that waits at the broker for a message.
+tests/simulator/invariants.py. A *held pull* is one that waits at the broker for a message.
 """
 
 from contextlib import suppress

@@ -10,7 +10,7 @@ The simulator runs this on one broker, or on a pair. The phases are:
 
 Retention deletes unread messages for space here, so the usual checks for lost messages do not
 apply. `PendingBook` tracks instead which messages are owed. I37 and I19 (recovery in time) are
-invariants of docs/internals/promises-proved.md.
+invariants of tests/simulator/invariants.py.
 """
 
 from collections import Counter

@@ -8,7 +8,7 @@ and past them.
 `alone` runs the workload `_timing` at one broker, and `in_pair` at a master and slave with
 automatic failover. Both pass it `faults`, which injects faults and returns once all is repaired. A
 timer is owed if its send was acknowledged and no recall was tried. I29 and I19 (recovery within
-`LIVE_S`) are invariants of docs/internals/promises-proved.md.
+`LIVE_S`) are invariants of tests/simulator/invariants.py.
 """
 
 from collections import defaultdict

@@ -9,7 +9,7 @@ and returns once all is repaired; `repeat_during` keeps sending meanwhile. The c
 `LIVE_S` seconds to recover.
 
 A wrong trace raises `Violation` with I33, the invariant's number in
-docs/internals/promises-proved.md.
+tests/simulator/invariants.py.
 """
 
 from collections import Counter

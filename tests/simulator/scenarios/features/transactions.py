@@ -10,7 +10,7 @@ were acknowledged.
 `alone` runs `_workload` at one broker, and `in_pair` at a master and slave with automatic failover.
 Both pass it `faults`, which injects faults and returns once all is repaired. A transaction stays
 given up until an operator resumes it. I28 is the invariant's number in
-docs/internals/promises-proved.md.
+tests/simulator/invariants.py.
 """
 
 from dataclasses import dataclass, field

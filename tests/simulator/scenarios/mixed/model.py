@@ -34,7 +34,7 @@ from tests.simulator.scenarios.mixed.steps import (
     list_lite_topics,
 )
 
-# The invariants that the simulation checks, by their numbers in docs/internals/promises-proved.md.
+# The invariants that the simulation checks, by their numbers in tests/simulator/invariants.py.
 ACCOUNTED: Final = "I46"  # each group handles every message that it is owed, or dead-letters it
 MOVING: Final = "I47"  # no group stands still for too long
 REPORTED: Final = "I48"  # the brokers' figures agree with this model

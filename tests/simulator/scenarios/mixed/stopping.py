@@ -5,7 +5,7 @@ meanwhile, that pull waits for its timeout of 30 s. So the last response of a st
 be a refusal. The members of groups in a mixed run use our client, which is served to the end. This
 module therefore imitates Java's, and MixedFaults runs it beside each clean stop of a broker.
 
-I56 (`BACKS_OFF`) is the invariant's number in docs/internals/promises-proved.md.
+I56 (`BACKS_OFF`) is the invariant's number in tests/simulator/invariants.py.
 """
 
 from contextlib import suppress
