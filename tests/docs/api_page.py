@@ -27,8 +27,9 @@ from tests.admin_parts import list_parts
 from tests.docs.markdown import codes, items, page_of, paragraphs, prose
 
 INTRODUCTION = """\
-The signatures and docstrings of the client and the test fixtures.
-The [client's guide](../client.md) and [Testing](../testing.md) have examples.
+The signatures, arguments and errors of the client and the test fixtures.
+The [client's guide](../client.md) and [Testing](../testing.md) have explanations and examples,
+and `help()` shows a whole docstring.
 A parameter that is shown without a type has that of [Common parameters](#common-parameters).
 A signature without `->` returns None."""
 COMMON_MIN = 3  # the type of a parameter of this many functions is given once
@@ -57,6 +58,26 @@ INTERNAL = {
     "Worker": {"report", "groups", "options", "abandoned", "lifespans"},
 }  # fmt: skip
 """Members that have no underscore only because other modules of the package use them."""
+FOR_COMMANDS = {
+    "admin.accounts": {"with_short_secrets", "reports", "wait_until_spread", "update"},
+    "admin.brokers": {"replica_at", "address_of", "masters_of_topic", "readable_of_topic"},
+    "admin.connections": {"running_info_at"},
+    "admin.dead_letters": {"attempts_max"},
+    "admin.groups": {"tables", "asked", "config_at"},
+    "admin.hosts": {"facts", "runtime", "table"},
+    "admin.lite": {"plan_mode", "check_binding"},
+    "admin.messages": {"place_of", "read", "walk"},
+    "admin.offsets": {"queues", "bounds", "at_time", "committed", "leases"},
+    "admin.pairs": {"plan"},
+    "admin.stores": {"add_reports"},
+    "admin.topics": {"retentions", "tables"},
+}
+"""Public methods that are steps of our commands. The page has only their signatures."""
+IN_FULL = {
+    "Delivered.extend", "RocketMQ.connect", "Subscription.each", "Worker.include",
+    "Worker.middleware", "Worker.on_undecodable", "admin.accounts.apply", "admin.messages.resend",
+}  # fmt: skip
+"""Methods with their whole docstring, because no guide has its explanations."""
 ORIGINALS = {
     "BlockingClient": "Client",
     "BlockingLiteSubscription": "LiteSubscription",
@@ -187,13 +208,22 @@ def docstring(node: ast.ClassDef | Function) -> list[str]:
     return paragraphs(ast.get_docstring(node) or "")
 
 
+def essentials(node: Function) -> list[str]:
+    """A docstring's summary, and its paragraphs on the parameters, the result and the errors."""
+    names = (name.strip("*") for name, _, _ in parameters(node))
+    quoted = (f"`{name}" for name in names if name.isidentifier())
+    words = "|".join([r"[Rr]aises|[Rr]eturns|None|argument|exception", *quoted])
+    blocks = docstring(node)
+    return blocks[:1] + [each for each in blocks[1:] if re.search(words, each)]
+
+
 def described(thing: Any, common: Types, title: str = "") -> Iterator[str]:
     """The blocks of a function, or of a class with its attributes and methods."""
     node = definition(thing)
     title = title or node.name
     yield f"### `{title}`"
     if not isinstance(node, ast.ClassDef):
-        yield from (f"`{signature(node, common)}`", *docstring(node))
+        yield from (f"`{signature(node, common)}`", *essentials(node))
         return
     yield from docstring(node)
     if bases := [base.__name__ for base in thing.__bases__ if "broker_trio" in base.__module__]:
@@ -204,9 +234,14 @@ def described(thing: Any, common: Types, title: str = "") -> Iterator[str]:
     own = functions_of(thing)
     if bare := [signature(each, common) for each in own if not docstring(each)]:
         yield f"Methods: {codes(bare)}."
+    steps = [each for each in own if each.name in FOR_COMMANDS.get(title, ())]
+    if steps:
+        yield f"Lower-level methods: {codes(signature(each, common) for each in steps)}."
     for method in filter(docstring, own):
-        yield from (f"#### `{title}.{method.name}`", f"`{signature(method, common)}`")
-        yield from docstring(method)
+        if method not in steps:
+            name = f"{title}.{method.name}"
+            yield from (f"#### `{name}`", f"`{signature(method, common)}`")
+            yield from docstring(method) if name in IN_FULL else essentials(method)
 
 
 def summary(thing: type) -> str:

@@ -14,9 +14,10 @@ from broker_trio.cli.main import cli
 from tests.docs.markdown import codes, items, page_of, paragraphs, prose
 
 INTRODUCTION = """\
-Every command of `broker-trio` with the text of its `--help`,
+Every command of `broker-trio` with its arguments and options,
 including the commands that only units and playbooks call.
-[Commands](../commands.md) shows them by task, and has the exit codes.
+[Commands](../commands.md) explains them by task, and has the exit codes.
+A command's `--help` may say more.
 
 A command's first line has its arguments and the [common options](#common-options) that it takes.
 `[CONNECTION]` stands for all [connection options](#connection-options). Its other options follow \
@@ -26,6 +27,14 @@ SHORT_WORDS = 6  # a description of this length is repeated, since a link would 
 CONNECTION = (
     "--nameserver", "--timeout", "--profile", "--user", "--secret-file", "--tls", "--ca-file",
 )  # fmt: skip
+IN_FULL = {
+    "address", "backup check", "backup claim", "backup drill", "backup ship", "backup step",
+    "backup take", "bench", "bench capacity", "canary", "cluster forget-proxy", "cluster free",
+    "cluster holdings", "completion", "console", "consume", "drill", "hook", "init", "lab",
+    "lab heal", "ledger", "ledger read", "ledger write", "migrate", "timer cancel", "topic lite",
+    "topic replay", "up",
+}  # fmt: skip
+"""Commands with their whole help, because no guide has its explanations."""
 Row = tuple[str, str]
 
 
@@ -111,6 +120,28 @@ def option_blocks(path: str, rows: list[Row], homes: dict[Row, str]) -> Iterator
         yield f"As for [`{home}`](#{home.replace(' ', '-')}): {codes(map(long_name, shared))}."
 
 
+def description(path: str, command: click.Command) -> list[str]:
+    """What the command does, and the paragraphs of its help on arguments and exit codes.
+
+    The help of a group only sums up the commands that follow it on the page.
+    """
+    texts = (inspect.cleandoc(text or "") for text in (command.help, command.epilog))
+    blocks = [block for text in texts for block in paragraphs(text.partition("\f")[0])]
+    if path in IN_FULL:
+        return blocks
+    if isinstance(command, click.Group):
+        return []
+    arguments = (each for each in command.params if isinstance(each, click.Argument))
+    names = [name for each in arguments for name in re.findall(r"[A-Z_]+", placeholder(each))]
+    # A paragraph that describes an argument begins with its name.
+    starts = (*names, "`-` as")
+    summary, *rest = blocks
+    return [
+        summary,
+        *(each for each in rest if each.startswith(starts) or re.search(r"\b[Ee]xit", each)),
+    ]
+
+
 def page() -> str:
     found = dict(commands(cli))
     common = common_rows(found.values())
@@ -128,7 +159,6 @@ def page() -> str:
         blocks.append(f"{'###' if ' ' in path else '##'} `{path}`")
         if not isinstance(command, click.Group):
             blocks.append(usage(path, command, [long_name(row) for row in shared]))
-        for text in (command.help, command.epilog):
-            blocks += paragraphs(inspect.cleandoc(text or "").partition("\f")[0])
+        blocks += description(path, command)
         blocks += option_blocks(path, [row for row in rows if row not in shared], homes)
     return page_of("Command-line reference", blocks)
