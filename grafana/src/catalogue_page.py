@@ -4,7 +4,6 @@ Its tables come from the *catalogue*, in which the servers declare each metric f
 """
 
 import re
-from collections.abc import Iterable
 
 from broker_trio.metrics import catalogue
 from broker_trio.metrics.families import Family, FamilyStatus, MetricKind
@@ -20,11 +19,10 @@ Each process exposes its own metrics at `/metrics`, by default on port 10913 (br
 - Except for drills, hosts and workers, `rocketmq_*` and `brokertrio_*` series have the labels `cluster`, `node_type` (`broker`, `nameserver`, `proxy` or `canary`) and `node_id`. The tables have the others in braces.
 - A broker's `node_id` is its name, which both replicas share. Use `instance` or `brokertrio_broker_info` to tell them apart.
 - `rocketmq_*` metrics have the names and units (milliseconds) of RocketMQ 5. `brokertrio_*` metrics use base units.
-- RocketMQ's metrics for tiered storage, RocksDB and the controller do not exist here, nor does `rocketmq_delay_message_latency_seconds`.
+- RocketMQ's metrics for tiered storage, RocksDB and the controller do not exist here.
 - Unless its row says otherwise, a missing gauge means unknown, not 0.
 - Consumer lag comes from committed offsets, so it keeps growing after the last consumer disconnects.
 - Beyond {limit:,} series (`http.series_max`), a server first drops series of topics and groups that no alert reads, and counts them in `brokertrio_metrics_dropped_series_total`. Most series of deleted topics and groups disappear at once.
-- Unless its row says otherwise, a histogram has the buckets {buckets}.
 - Servers also expose the usual `process_*` and `python_gc_*` metrics of Prometheus' client library.
 - The recording rule `cluster:brokertrio_ns_route_tables:count` counts the different route tables in a cluster.
 """
@@ -49,12 +47,6 @@ SECTIONS = (
     ("Hosts (through the node exporter)", catalogue.HOST_FAMILIES),
     ("Workers", catalogue.WORKER_FAMILIES),
 )
-USUAL_BUCKETS = catalogue.CATALOGUE["brokertrio_store_put_duration_seconds"].buckets
-"""Those of most histograms, which the page names once."""
-
-
-def write_buckets(buckets: Iterable[float]) -> str:
-    return ", ".join(f"{bound:.10g}" for bound in buckets)
 
 
 def page() -> str:
@@ -62,7 +54,7 @@ def page() -> str:
     listed = {family.name for _, families in SECTIONS for family in families}
     listed.update(family.name for family in catalogue.LIBRARY_FAMILIES)  # HEAD names these.
     assert listed == catalogue.CATALOGUE.keys(), "a table of the catalogue is missing in SECTIONS"
-    parts = [HEAD.format(limit=catalogue.SERIES_MAX, buckets=write_buckets(USUAL_BUCKETS))]
+    parts = [HEAD.format(limit=catalogue.SERIES_MAX)]
     for title, families in SECTIONS:
         parts.append(f"\n## {title}\n\n| metric | meaning |\n|---|---|\n")
         parts += [row(family) for family in families if family.status is FamilyStatus.NOW]
@@ -75,7 +67,7 @@ def page() -> str:
 
 
 def row(family: Family) -> str:
-    """One line of a table; a histogram names its bounds, a label its values where they are few."""
+    """One line of a table; a label names its values where they are few."""
     known: dict[str, list[str]] = {name: [] for name in family.labels}
     for values in family.known:
         for name, value in zip(family.labels, values, strict=True):
@@ -89,6 +81,4 @@ def row(family: Family) -> str:
         # The help of some families explains every value.
         if not all(re.search(rf"\b{re.escape(value)}\b", family.help) for value in found):
             text += f" `{name}`: {', '.join(found)}."
-    if family.kind is MetricKind.HISTOGRAM and family.buckets != USUAL_BUCKETS:
-        text += f" Buckets: {write_buckets(family.buckets)}."
     return f"| `{family.name}`{labels}{kind} | {text} |\n"

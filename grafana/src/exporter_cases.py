@@ -8,7 +8,6 @@ promtool's series have a sample every 15 s: "70x20" stays at 70, and "0+30x20" g
 2 a second.
 """
 
-import re
 from typing import Final
 
 from grafana.src.alerts.alert import BROKER
@@ -112,35 +111,22 @@ The exporter itself also works with these brokers, unchanged.
 
 ### Available metrics
 
-`rocketmq_brokeruntime_pmdt_*` and `put_latency_*` cover the last minute, and include the time for the flush and for replication.
+`rocketmq_brokeruntime_pmdt_*` and `put_latency_*` cover the last minute, and include the time for the flush and for replication. The rule file shows how each of these is computed:
 
-| name | from |
-|---|---|
 """
-
-
-def source(expr: str) -> str:
-    """The first metric that an expression names."""
-    found = re.search(r"(?:\w+:)?(?:rocketmq|brokertrio)_\w+(?::\w+)?", expr)
-    assert found is not None
-    return found[0]
 
 
 def section() -> str:
     """The last section of docs/operating/metrics.md."""
     classes = {f"rocketmq_brokeruntime_pmdt_{name}" for name, *_ in PMDT}
-    rows = [
-        f"| `{one.name}` | `{source(one.expr)}` |\n" for one in EXPORTED if one.name not in classes
-    ]
-    names = ", ".join(f"`{name}`" for name, *_ in PMDT)
-    rows.append(
-        f"| `rocketmq_brokeruntime_pmdt_` {names} | `brokertrio_store_put_duration_seconds` |\n"
-    )
+    names = ", ".join(f"`{one.name}`" for one in EXPORTED if one.name not in classes)
+    ends = ", ".join(f"`{name}`" for name, *_ in PMDT)
+    available = f"{names}, and `rocketmq_brokeruntime_pmdt_` with {ends}.\n"
     missing = [
         f"| {', '.join(f'`{one}`' for one in sorted(names))} | {why} |\n"
         for why, names in OMITTED.items()
     ]
     return (
-        SECTION + "".join(rows) + "\n### Unavailable metrics\n\nThe prefix `rocketmq_` is omitted.\n\n| names | why |\n|---|---|\n"
+        SECTION + available + "\n### Unavailable metrics\n\nThe prefix `rocketmq_` is omitted.\n\n| names | why |\n|---|---|\n"
         + "".join(missing)
     )  # fmt: skip

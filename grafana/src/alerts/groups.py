@@ -130,7 +130,7 @@ GROUPS = (
         examples={"value": "2"},
         dashboard="bt-lag",
         panel="Different subscriptions",
-        meaning="The members share the queues, but each reads only its own topics and tags from its share. A rolling deployment that changes a subscription does this briefly; two applications with one group name do it permanently.",
+        meaning="A rolling deployment that changes a subscription does this briefly; two applications with one group name do it permanently.",
         affected="A message waits while its queue belongs to a member that does not select it, and so do the messages behind it. None is lost.",
         steps=[
             "`broker-trio client consumers billing` names the members that differ, and how.",

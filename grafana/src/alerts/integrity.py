@@ -46,7 +46,7 @@ INTEGRITY = (
             "Start the other replica. The repair then needs no command, even if each has damage in another place. The alert resolves after the next check, which `broker-trio verify broker-a` runs now.",
             "If the disk refuses the repair, `journalctl -u broker-trio-broker@INSTANCE -g 'integrity|scrub|corrupt'` on its host names the file and the error.",
         ],
-        remedy=REPLACE,
+        remedy="In that case, replace the disk as the end of [StoreRepaired](StoreRepaired.md) describes.",
         if_that_fails="Only if the other replica is lost for good: `broker-trio verify broker-a --give-up --dry-run` shows what would be lost. Run it again without `--dry-run`. If the broker's start stalls, copy the store, and start once with the setting `accept_damage`.",
         checked_at="2m",
         fires=[{f"{DAMAGED}{{{BROKER}}}": "1x12"}],

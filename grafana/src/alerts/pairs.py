@@ -188,7 +188,7 @@ PAIRS = (
             f"Otherwise act on the verdict. {IF_RECOVER}",
         ],
         remedy="If it says `degrade` and you cannot wait, `broker-trio degrade broker-a/1 --dry-run` explains the risk of running with one copy. Run it again without `--dry-run` to accept sends.",
-        if_that_fails="If other brokers have its topics, drain it with `broker-trio cluster drain broker-a --keep-keys`, so that producers use those. Undo that later with `broker-trio cluster undrain broker-a`.",
+        if_that_fails="Drain the broker, as [PutsRefused](PutsRefused.md) describes.",
         checked_at="3m",
         fires=[
             {f'brokertrio_replication_sends_refused_total{{{BROKER},reason="no_slave"}}': "0+10x20"}

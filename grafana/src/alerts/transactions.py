@@ -51,7 +51,7 @@ TRANSACTIONS = (
         steps=[
             LIST,
             "Once the producers can decide, `broker-trio transaction resume shop` makes the brokers check again.",
-            "If no producer will decide, look up in its database how each transaction ended. `broker-trio transaction commit ID` then delivers the message, and `broker-trio transaction rollback ID` discards it.",
+            "If no producer will decide, commit or roll back each one as [TransactionsUnanswered](TransactionsUnanswered.md) describes.",
             "If step 1 lists nothing, an undecided message was damaged. Search the broker's log for `transaction.unreadable`.",
         ],
         remedy="In that case, have the producer send the message again if its local transaction has committed.",
