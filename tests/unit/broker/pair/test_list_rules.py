@@ -1,4 +1,20 @@
-"""No change of the list of nameservers loses a message, and each condition is needed for that."""
+"""No change of the list of nameservers loses a message, and each condition is needed for that.
+
+M is the master and S its slave. The list goes from {A, B, C} over {A, B} to {A, B, D}. Each
+condition is followed by what happens without it:
+
+1. The lists are adjacent. M jumps to {A, B, D}, and degrades with B and D. S takes over with A
+   and C.
+2. A majority of the new list holds the record. M degrades with A and C. Both replicas take both
+   steps, and S takes over with B and D.
+3. The slave has reported an adjacent list. M takes both steps and S none. Then as in 1.
+4. The others follow the master. S takes both steps and M none. M degrades with A and C, and S takes
+   over with B and D.
+5. Only a replica with an adjacent list is restored. S is dropped, misses both steps, and is
+   restored. Then as in 1.
+
+Counting a removed nameserver loses a message too.
+"""
 
 from itertools import combinations
 

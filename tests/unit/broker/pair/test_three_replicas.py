@@ -1,4 +1,15 @@
-"""No history of three replicas loses an acknowledged message, and each rule is needed for that."""
+"""No history of three replicas loses an acknowledged message, and each rule is needed for that.
+
+A is the master, B its slave and C the learner. These histories lose sends without a rule of
+docs/internals/failover-rules.md:
+
+17  A and C are cut off from B and most nameservers. C confirms the record {A, C}, and they
+    acknowledge sends. B takes over, and lacks them.
+18  C takes A's proposal {A, C} as established. A abandons it, restores B, and acknowledges sends.
+    C takes over, and lacks them.
+19  C is promoted with an accepted loss, and acknowledges sends. A and B return, agree on a higher
+    epoch, and C drops those sends.
+"""
 
 from dataclasses import replace
 
