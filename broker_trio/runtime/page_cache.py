@@ -35,9 +35,9 @@ class CacheReader:
     """Has a buffer for one read at a time, of at most `size_max` bytes."""
 
     def __init__(self, size_max: int) -> None:
-        self._buffer = ctypes.create_string_buffer(size_max)
-        self._view = memoryview(self._buffer)
-        self._address = ctypes.addressof(self._buffer)
+        # An array of ctypes would be a new type for each size. The view keeps the bytes in place.
+        self._buffer = memoryview(bytearray(max(size_max, 1)))
+        self._address = ctypes.addressof(ctypes.c_char.from_buffer(self._buffer))
         self._vector = _IoVector()
         self._pointer = ctypes.byref(self._vector)
         self._preadv2 = _find_preadv2()
@@ -65,4 +65,4 @@ class CacheReader:
                 done += count
             elif (number := ctypes.get_errno()) != errno.EINTR:
                 raise OSError(number, os.strerror(number))
-        return self._view[:done].tobytes()
+        return self._buffer[:done].tobytes()

@@ -43,6 +43,7 @@ UNSUMMED_BYTES_MAX: Final = 256 << 10
 RECENT_BYTES_KEPT: Final = 2 << 20
 RECENT_GROWTH: Final = 3
 """`recent` is trimmed only at this multiple of the bytes to keep, because trimming copies them."""
+SPARE_BYTES_MAX: Final = 1 << 20  # by which the buffer of `recent` grows beyond what is needed
 CACHED_PAGES_MAX: Final = 1_024  # under a megabyte of memory, for 60 MiB of log
 OPEN_CHECKSUM_FILES_MAX: Final = 8
 
@@ -67,7 +68,8 @@ class LogChecksums:
         self._changes = 0  # Grows when older pages are written or removed.
         self._released_to = 0
         self._is_full = False
-        self.recent = bytearray()
+        self._buffer = memoryview(bytearray())  # `recent` is its filled part.
+        self.recent = self._buffer
         self.recent_begin = 0
         self.summed_end = 0
 
@@ -84,22 +86,33 @@ class LogChecksums:
 
     def open_at(self, physical_end: int) -> None:
         """Expect the next append at this offset. Blocks."""
-        self.recent = bytearray()
+        self.recent = self._buffer[:0]
         self.recent_begin = physical_end
         self.summed_end = physical_end
         (self._last,) = self.load_blocking(physical_end, physical_end + 1)
 
     def append(self, parts: Sequence[Buffer]) -> None:
         """Note the next bytes of the log."""
-        recent = self.recent
+        end = len(self.recent)
+        needed = end + sum(map(len, parts))
+        if needed > len(self._buffer):
+            self._replace_buffer(needed + min(needed, SPARE_BYTES_MAX))
         for part in parts:
-            recent += part
-        if self.recent_begin + len(recent) - self.summed_end > UNSUMMED_BYTES_MAX:
+            self._buffer[end : end + len(part)] = part
+            end += len(part)
+        self.recent = self._buffer[:end]
+        if self.recent_begin + end - self.summed_end > UNSUMMED_BYTES_MAX:
             self.catch_up()
+
+    def _replace_buffer(self, size: int) -> None:
+        """Move `recent` to new memory. That is seldom done, because each new page costs a fault."""
+        self._buffer = memoryview(bytearray(size))
+        self._buffer[: len(self.recent)] = self.recent
+        self.recent = self._buffer[: len(self.recent)]
 
     def catch_up(self, *, keep_bytes: int = RECENT_BYTES_KEPT) -> None:
         """Write the checksums of all that was appended, and shorten `recent`."""
-        data = memoryview(self.recent[self.summed_end - self.recent_begin :])
+        data = self.recent[self.summed_end - self.recent_begin :]
         while data:
             position = self.summed_end
             begin = self.page_of(position)
@@ -113,8 +126,11 @@ class LogChecksums:
             data = data[size:]
         if len(self.recent) > RECENT_GROWTH * keep_bytes:
             surplus = len(self.recent) - keep_bytes
-            del self.recent[:surplus]
+            self._buffer[:keep_bytes] = self.recent[surplus:]
+            self.recent = self._buffer[:keep_bytes]
             self.recent_begin += surplus
+            if len(self._buffer) > (RECENT_GROWTH + 1) * keep_bytes:  # as after a huge append
+                self._replace_buffer(keep_bytes)
 
     def replace(self, page: ChecksumPage) -> None:
         """Write an adopted or repaired page. The caller must not have awaited since loading it."""

@@ -404,7 +404,7 @@ class CommitLog:
             return b""
         at = physical_offset - self.checksums.recent_begin
         if at >= 0:  # The newest bytes are kept in memory as they were appended, and need no check.
-            return bytes(memoryview(self.checksums.recent)[at : at + size])
+            return bytes(self.checksums.recent[at : at + size])
         end = physical_offset + size
         self.sum_to(end)
         pages = self.checksums.load_nowait(physical_offset, end)

@@ -50,7 +50,7 @@ def close_span(units: bytes) -> tuple[int, int, int]:
 
 
 @compiled()
-def cut_records(window: bytes | bytearray, base: int, units: bytes) -> list[bytes] | None:
+def cut_records(window: bytes | memoryview, base: int, units: bytes) -> list[bytes] | None:
     """The record of each unit; None if one is not in the window, or states another size."""
     records = []
     for position, size in _OFFSET_AND_SIZE.iter_unpack(units):
@@ -66,7 +66,7 @@ def cut_records(window: bytes | bytearray, base: int, units: bytes) -> list[byte
 
 
 @compiled()
-def join_records(window: bytes | bytearray, base: int, units: bytes) -> bytes | None:
+def join_records(window: bytes | memoryview, base: int, units: bytes) -> bytes | None:
     """As `cut_records`, in one piece; None also if a record begins before its predecessor ends."""
     records = cut_records(window, base, units)
     end = base
