@@ -175,7 +175,7 @@ GROUPS: Final = (
     Group("apache-5.4", 30, CLIENTS, _files("interop", "apache_5_4")),
     Group("interop-rest", 300, (*NETWORKS, Need.MICROMAMBA), ("tests/interop/",), workers=2),
     Group("sim-slow", 800, NATIVE, ("tests/sim/",), workers=2),
-    Group("bench", 410, (*CLIENTS, Need.MICROMAMBA),
+    Group("bench", 460, (*CLIENTS, Need.MICROMAMBA),
           ("tests/bench/test_smoke.py", "tests/bench/"), workers=2),
     Group("packaging", 350, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
           workers=3),

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 import cbor2
 import pytest
 
+from broker_trio.client.admin.key_search import search_key
 from broker_trio.console import bodies, scan
 from broker_trio.console.pages import messages
 from broker_trio.model.message import MessageExt, SysFlag
@@ -225,3 +226,19 @@ async def test_large_binary_and_bomb_give_small_pages_in_little_memory(web, clus
     download = await web.get(f"/message/body?id={large_id}")
     assert download.headers["content-disposition"].startswith("attachment")
     assert download.body == large
+
+
+async def test_a_search_by_key_keeps_no_bodies(web, cluster, monkeypatch):
+    await cluster.topic("orders")
+    for number in range(3):
+        await cluster.send("orders", b"m%d" % number, key="k")
+    found = []
+
+    async def search_and_note(*arguments):
+        matches = await search_key(*arguments)
+        found.extend(matches.messages)
+        return matches
+
+    monkeypatch.setattr("broker_trio.client.admin.messages.search_key", search_and_note)
+    assert sorted(numbers(await web.get(f"{BROWSE}?key=k"))) == [0, 1, 2]
+    assert [message.stored_body for message in found] == [b""] * 3
