@@ -7,6 +7,9 @@ There is no login: each request names its account, and is signed with that accou
 *sign-in* is the check of that signature. Unsigned requests run as the account `anonymous`, if it
 exists. A `Need` is one right that a request requires, such as Pub on a topic.
 
+A pull is checked again after a long poll. A client of which one group is denied still joins its
+others. A request that a slave forwards is checked at the slave.
+
 A refused sign-in gets only "not allowed", a second late to slow down guessing. A server
 without accounts has no gate.
 """

@@ -143,8 +143,8 @@ Clients export no metrics to the proxy, and it ignores their namespaces, as Apac
 
 ## Request codes
 
-A request works as in Apache RocketMQ 5.5.1, except for its note. A **partial** one names what is
-refused, and with which code. The codes from 26000 to 26999 are ours, and no Apache client sends
+A request works as in Apache RocketMQ 5.5.1, unless it is listed here. A **partial** one names what
+is refused, and with which code. The codes from 26000 to 26999 are ours, and no Apache client sends
 them; [Permissions](reference/permissions.md) lists them.
 """
 
@@ -414,10 +414,8 @@ def find_servers_and_notes(
 
 
 def describe_requests(rows: list[list[str]]) -> str:
-    """A table of the requests that have a note, and a list of the others."""
-    noted = table(["request", "note"], [row for row in rows if row[1]])
-    others = ", ".join(name for name, note in rows if not note)
-    return f"{noted}\n\nThese have no note: {others}." if others else noted
+    """A table of the requests that have a note."""
+    return table(["request", "note"], [row for row in rows if row[1]])
 
 
 def describe_refusal(code: RequestCode) -> str:

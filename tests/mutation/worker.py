@@ -1,7 +1,8 @@
 """Collects tests once in a child process, and runs any list of them in a fork of that process.
 
 Importing and collecting take seconds, and a fork takes milliseconds. The worker itself runs no
-test, so each fork starts from the same state.
+test, so each fork starts from the same state. Cosmic Ray's own runner is not used, because it edits
+the source files and starts pytest for each mutant.
 """
 
 import gc

@@ -4,7 +4,8 @@ proxy/calls/lite.py passes the changes of a client's set here.
 
 A master has the sets only in memory, and clients repeat theirs only every 30 s. So the proxy
 repeats a set for its client: when a master refuses a pop because it lacks the set, and when the
-proxy has a new connection to a master.
+proxy has a new connection to a master. A worker that has never had the client's whole set repeats
+none, because another proxy may know more.
 
 A change must reach the home of its lite topic (client/consume/lite/topics.py). Other brokers have
 at most older messages of it, so one of them that is down gets the whole set later.

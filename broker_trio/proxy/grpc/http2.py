@@ -27,6 +27,8 @@ HEADER_BYTES_MAX: Final = 16 << 10
 STREAM_WINDOW: Final = 65_535  # HTTP/2's default
 CONNECTION_WINDOW: Final = (1 << 31) - 1  # The largest, because the streams' windows bound memory.
 NO_RATE_LIMIT: Final = (1 << 62, 0)
+"""nghttp2 would close a connection after many resets, by the real clock. connection.py reads such a
+flood slowly instead."""
 
 CONFIG: Final = ngh2.Configuration(
     auto_window_update=False,
