@@ -103,9 +103,15 @@ class OverdueHold(msgspec.Struct, frozen=True):
 
 
 class PlanFreeingRequestHeader(Header, frozen=True, kw_only=True):
-    """PLAN_FREEING. `only_overdue` leaves `keeps` empty, which takes a read for each queue."""
+    """PLAN_FREEING. `only_overdue` asks for `OverdueHolds`: a plan takes a read for each queue."""
 
     only_overdue: bool | None = None
+
+
+class OverdueHolds(msgspec.Struct, frozen=True):
+    """The one field of a `FreeingPlan` that `doctor` needs."""
+
+    overdue: list[OverdueHold] = []
 
 
 class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):

@@ -36,6 +36,7 @@ from broker_trio.wire.retention import (
     FreeingPlan,
     FreeingRequest,
     OverdueHold,
+    OverdueHolds,
     PlanFreeingRequestHeader,
 )
 
@@ -108,7 +109,8 @@ class FreeingAdmin:
         """
         command = request.command
         if not command.body:
-            return partial(self._respond_with_plan, request, only_overdue=bool(header.only_overdue))
+            respond = self._respond_with_overdue if header.only_overdue else self._respond_with_plan
+            return partial(respond, request)
         up_to = decode_body(command.body, command.serialize, FreeingRequest).up_to
 
         async def later() -> Response:
@@ -119,18 +121,24 @@ class FreeingAdmin:
 
         return later
 
-    async def _respond_with_plan(self, request: Request, *, only_overdue: bool = False) -> Response:
-        with_holds = self._retention.freeing is None
-        plan = await self._build_plan(with_holds=with_holds, only_overdue=only_overdue)
+    async def _respond_with_plan(self, request: Request) -> Response:
+        plan = await self._build_plan(with_holds=self._retention.freeing is None)
         return Response(body=encode_body(plan, request.command.serialize))
 
-    async def _build_plan(self, *, with_holds: bool, only_overdue: bool = False) -> FreeingPlan:
+    async def _respond_with_overdue(self, request: Request) -> Response:
+        holds = OverdueHolds(await self._list_overdue())
+        return Response(body=encode_body(holds, request.command.serialize))
+
+    async def _list_overdue(self) -> list[OverdueHold]:
+        overdue = await self._overdue.search()
+        return [OverdueHold(one.group, one.topic, one.reason, one.command) for one in overdue]
+
+    async def _build_plan(self, *, with_holds: bool) -> FreeingPlan:
         is_master = self._role.is_master()
-        overdue = await self._overdue.search() if with_holds else []
-        with_keeps = with_holds and not only_overdue
+        overdue = await self._list_overdue() if with_holds else []
         return FreeingPlan(
-            keeps=await self._holds.list_all(is_master=is_master) if with_keeps else [],
-            overdue=[OverdueHold(one.group, one.topic, one.reason, one.command) for one in overdue],
+            keeps=await self._holds.list_all(is_master=is_master) if with_holds else [],
+            overdue=overdue,
             is_master=is_master,
             is_freeing=not with_holds,
             log_begin=self._log.min_offset,

@@ -25,11 +25,13 @@ from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.deletion import Deletion
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
+from broker_trio.wire.frames.command import Command
 from broker_trio.wire.retention import (
     FreeingPlan,
     FreeingRequest,
     HoldCause,
     OverdueHold,
+    OverdueHolds,
     PlanFreeingRequestHeader,
     RetentionHold,
 )
@@ -128,7 +130,8 @@ class SpaceFreer:
     async def list_overdue(self, address: str) -> list[OverdueHold]:
         """Ask a master for whom it keeps expired segments."""
         header = PlanFreeingRequestHeader(only_overdue=True)
-        return (await self._ask(address, RequestCode.PLAN_FREEING, header=header)).overdue
+        response = await self._request(address, RequestCode.PLAN_FREEING, header=header)
+        return decode_body(response.body, response.serialize, OverdueHolds).overdue
 
     async def free(
         self,
@@ -179,12 +182,18 @@ class SpaceFreer:
         return state
 
     async def _ask(
+        self, address: str, code: RequestCode, request: FreeingRequest | None = None
+    ) -> FreeingPlan:
+        response = await self._request(address, code, request)
+        return decode_body(response.body, response.serialize, FreeingPlan)
+
+    async def _request(
         self,
         address: str,
         code: RequestCode,
         request: FreeingRequest | None = None,
         header: PlanFreeingRequestHeader | None = None,
-    ) -> FreeingPlan:
+    ) -> Command:
         response = await self._calls.ask(
             address,
             code,
@@ -195,4 +204,4 @@ class SpaceFreer:
         )
         if response.code != ResponseCode.SUCCESS:
             raise CannotFree(f"{address} is Apache's broker, and cannot free space on request")
-        return decode_body(response.body, response.serialize, FreeingPlan)
+        return response

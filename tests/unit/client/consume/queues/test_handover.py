@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from broker_trio import BrokerRefused, MessageQueue
-from broker_trio.client.admin.dead_letters import DeadLetters
+from broker_trio.client.admin.send_back import SendBack
 from broker_trio.client.consume.group_calls import GroupCalls
 
 pytestmark = pytest.mark.medium
@@ -154,7 +154,7 @@ async def test_a_dead_letter_is_sent_back_while_a_member_holds_its_queues(rocket
 async def test_a_letter_that_is_rejected_again_at_once_does_not_end_the_sending(
     rocketmq, nursery, monkeypatch
 ):
-    check = DeadLetters.check_not_dead_again
+    check = SendBack._check_not_dead_again
 
     async def check_late(*arguments):
         await trio.sleep(2)
@@ -164,7 +164,7 @@ async def test_a_letter_that_is_rejected_again_at_once_does_not_end_the_sending(
     async def reject(message):
         message.reject("still wrong")
 
-    monkeypatch.setattr(DeadLetters, "check_not_dead_again", check_late)
+    monkeypatch.setattr(SendBack, "_check_not_dead_again", check_late)
     await nursery.start(member, rocketmq, reject, trio.Event())
     async with rocketmq.connect() as mq:
         await mq.send("orders", "x")
