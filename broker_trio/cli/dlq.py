@@ -348,6 +348,8 @@ def send_back(
         run(target, work, changes=True)
     except Failure as failure:
         raise tally.interrupted(failure) from failure
+    except KeyboardInterrupt:
+        raise tally.interrupted(Failure("interrupted", "the same command sends the rest")) from None
     print_result(tally.tree(), *tally.lines(), as_json=as_json)
 
 

@@ -150,7 +150,7 @@ def produce(
     try:
         run(target, work, changes=True)
     except KeyboardInterrupt:
-        click.echo(f"interrupted: {tally.text()}", err=True)
+        click.echo(f"interrupted: {tally.text()}; no later line was sent", err=True)
         raise SystemExit(INTERRUPTED) from None
     finally:
         tally.close()

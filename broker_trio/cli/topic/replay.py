@@ -105,7 +105,13 @@ def replay(
             request=request,
             show_progress=PacedProgress(line).show,
         )
-        report = run(target, work, changes=not dry_run)
+        try:
+            report = run(target, work, changes=not dry_run)
+        except KeyboardInterrupt:
+            if dry_run:
+                raise
+            text = "interrupted; a part of the messages may have been sent"
+            raise Failure(text, "the same command sends the rest") from None
     print_result(report, *report.list_lines(), as_json=as_json)
 
 

@@ -101,9 +101,10 @@ class SendBackTally:
 
     def interrupted(self, failure: Failure) -> Failure:
         """The failure, with the number of messages that were sent back before it."""
-        if sent := self.sent.total():
-            return after_partial_work(failure, f"{sent} were sent back before")
-        return type(failure)(f"{failure.message}; 0 were sent back before", failure.advice)
+        done = f"this run has sent back {self.sent.total()}"
+        if self.sent.total():
+            return after_partial_work(failure, done)
+        return type(failure)(f"{failure.message}; {done}", failure.advice)
 
 
 async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBackPlan:

@@ -1,7 +1,9 @@
 """Commands of administrators against a real broker: what they print, change and exit with."""
 
 import json
+import signal
 from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 from click.shell_completion import BashComplete
@@ -280,6 +282,21 @@ def test_dead_letters_go_back_with_yes_only(cluster: Live, name: str) -> None:
     assert text == f"1 dead letter of {name} sent back: 1 to %RETRY%{name}\n"
     assert cluster.run(*words).stdout == f"0 dead letters of {name} sent back\n"
     assert cluster.json("dlq", "list")["groups"] != []
+
+
+def test_ctrl_c_does_not_hide_the_letters_that_went_back(
+    cluster: Live, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    @contextmanager
+    def interrupt_at_first_letter(*_arguments, **_options):
+        yield lambda: signal.raise_signal(signal.SIGINT)
+
+    dead(cluster, name)
+    words = ("dlq", "send-back", name, "--rate", "2", "--yes")
+    with monkeypatch.context() as patch:
+        patch.setattr("broker_trio.cli.dlq.progress", interrupt_at_first_letter)
+        assert "interrupted; this run has sent back 1" in cluster.run(*words, code=1).stderr
+    assert cluster.json("dlq", "send-back", name, "--yes")["sent"] == 2
 
 
 def test_to_the_origin_all_groups_get_it(cluster: Live, name: str) -> None:

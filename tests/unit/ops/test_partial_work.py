@@ -24,7 +24,7 @@ def test_interrupted_send_back_does_not_deny_what_it_sent(sent, met, reported):
     tally.sent["orders"] = sent
     failure = tally.interrupted(met("unreachable", "broker-trio doctor"))
     assert (type(failure), failure.advice) == (reported, "broker-trio doctor")
-    assert failure.message == f"unreachable; {sent} were sent back before"
+    assert failure.message == f"unreachable; this run has sent back {sent}"
 
 
 @pytest.mark.parametrize(

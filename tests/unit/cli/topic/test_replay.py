@@ -332,3 +332,14 @@ def test_memory_does_not_follow_the_size_of_the_backup(cluster, tmp_path, monkey
     finally:
         tracemalloc.stop()
     assert peak_bytes < 16 << 20
+
+
+def test_ctrl_c_does_not_look_as_if_nothing_was_sent(cluster, tmp_path, monkeypatch):
+    async def interrupt(*_arguments, **_options):
+        raise KeyboardInterrupt
+
+    send(cluster, "stopped", "one")
+    back_up(cluster, tmp_path, age_s=5)
+    monkeypatch.setattr("broker_trio.cli.topic.replay.replay_topic", interrupt)
+    errors = cluster.run("topic", "replay", "stopped", "--to", "elsewhere", code=1).stderr
+    assert "a part of the messages may have been sent" in errors
