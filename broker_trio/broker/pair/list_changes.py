@@ -104,7 +104,7 @@ class ListChanges:
         statuses = await self._lease.ask_peers()
         for address, status in statuses.items():
             if address in leaving and status.state in LEADING:
-                return f"{address} is the master: broker-trio pair switchover"
+                return f"{address} is the master: broker-trio switchover MASTER SLAVE"
         if not self._is_settled_master():
             master = list_rules.find_master(statuses.values(), replica.epoch)
             if master is None:

@@ -120,7 +120,7 @@ async def test_the_in_sync_slave_stays_listed_until_the_operator_degrades(autoju
 
 async def test_the_master_stays_listed(autojump_clock, found):
     found.cluster.down.add(NEW_PEER)
-    assert "pair switchover" in await found.b.lists.take_peers((NEW_PEER,))
+    assert "broker-trio switchover " in await found.b.lists.take_peers((NEW_PEER,))
 
 
 async def test_the_only_peer_is_restored_whatever_its_replica_id(autojump_clock, found):
