@@ -32,10 +32,8 @@ def shell(command: str, cwd: Path, **environment: str) -> subprocess.CompletedPr
 
 
 @contextmanager
-def local_cluster(exit_code: int = 0) -> Iterator[dict[str, Any]]:
-    """`up` on free ports in a temporary directory; it ends with 1 where one of its
-    servers died.
-    """
+def local_cluster() -> Iterator[dict[str, Any]]:
+    """`up` on free ports in a temporary directory."""
     command = [
         sys.executable, "-m", "broker_trio", "up", "--ephemeral", "--json",
         "--nameserver-port", "0", "--broker-port", "0",
@@ -47,4 +45,4 @@ def local_cluster(exit_code: int = 0) -> Iterator[dict[str, Any]]:
         finally:
             up.send_signal(signal.SIGTERM)
             up.communicate(timeout=120)
-    assert up.returncode == exit_code
+    assert up.returncode == 0

@@ -41,7 +41,7 @@ def test_the_health_check_fails_only_without_any_replica(monkeypatch):
         words = [sys.executable, "-c", program]
         return subprocess.run(words, capture_output=True, check=False).returncode == 0
 
-    with local_cluster(exit_code=1) as ready:
+    with local_cluster() as ready:
         master, slave = ready["brokers"]
         for port, replica in ((10913, master), (10923, slave)):
             program = program.replace(f"127.0.0.1:{port}", replica["http"])

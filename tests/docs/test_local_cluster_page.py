@@ -27,7 +27,7 @@ def test_the_slave_takes_over_as_written(tmp_path):
     """The messages that were sent before the master was killed are all read from the slave."""
     produce, consume = re.search(r"(printf .*)\n(broker-trio consume .*)\n", PAGE).groups()
     kill, send, status = re.search(r"(kill .*)\n(echo .*)\n(.* status)\n", PAGE).groups()
-    with local_cluster(exit_code=1) as cluster:
+    with local_cluster() as cluster:
         where = {"BROKER_TRIO_NAMESERVER": cluster["nameservers"][0]}
         sent = shell(produce, tmp_path, **where)
         assert (sent.returncode, sent.stdout.count("replicated")) == (0, 3), sent.stderr

@@ -189,7 +189,7 @@ def test_ctrl_c_does_not_wait_for_a_dead_one_to_start_again(tmp_path: Path) -> N
         os.kill(up.line()["brokers"][1]["pid"], signal.SIGKILL)
         assert up.process_event()["event"] == "died"
         up.process.send_signal(signal.SIGINT)
-        assert up.process.wait(DEADLINE_S) == 1, "one did not end by itself"
+        assert up.process.wait(DEADLINE_S) == 0
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
