@@ -84,7 +84,7 @@ async def fill(broker):
         async with trio.open_nursery() as nursery:
             for task in range(64):
                 nursery.start_soon(use, client, range(task, SIZE, 64))
-        body = b"x" * ((4 << 20) - 1_000)  # two of them fit into the response to a query by key
+        body = b"x" * ((4 << 20) - 1_000)
         large = [await send(client, broker, "large", body, n % 4) for n in range(8)]
         bomb = await send(client, broker, "large", zlib.compress(bytes(100 << 20)), sys_flag=1)
         return {"small": await send(client, broker, "t0", b"{}"), "large": large[0], "bomb": bomb}

@@ -65,7 +65,7 @@ async def browse(visit: Visit) -> Response:
         return await _scan(visit, select, since_ms, until_ms)
     rows = list[MessageRow]()
     span_ms = (since_ms or 0, until_ms or LATEST_MS)
-    # One broker at a time, since each may respond with 8 MiB.
+    # One broker at a time, since each may respond with up to 8 MiB.
     for name, address in (await visit.cluster.admin.brokers.readable_of_topic(visit.name)).items():
         rows += await visit.part(name, _search_key(visit, select, span_ms, name, address)) or ()
     rows.sort(key=lambda row: -row.stored_ms)

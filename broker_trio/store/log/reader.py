@@ -75,6 +75,7 @@ __all__ = ["GetResult", "GetStatus", "StoreReader"]
 
 RECORD_SIZE_MAX: Final = 16 << 20  # the largest frame
 QUERY_BYTES_MAX: Final = 8 << 20
+PAGE_BYTES_MAX: Final = 4 << 20  # of a query that can be continued, so that its client stays small
 QUERY_ROUNDS_MAX: Final = 8  # index queries for one key, repeated if records have other keys
 RECORDS_AT_ONCE: Final = 32  # decoded before other tasks run
 TIME_AT: Final = 36  # the bytes from sysFlag to storeTimestamp
@@ -565,6 +566,7 @@ class StoreReader:
         """As `query_by_key`, for records before the offset `below`, and with where to continue."""
         found: dict[int, bytes] = {}
         wanted = key.encode("utf-8", "replace")
+        bytes_max = min(self._query_bytes_max, QUERY_BYTES_MAX if below is None else PAGE_BYTES_MAX)
         below = self.visible_end() if below is None else min(below, self.visible_end())
         total = 0
         is_cut = False
@@ -579,7 +581,7 @@ class StoreReader:
                 if record is None or not carries(record[1], topic, wanted, begin_ms, end_ms):
                     continue
                 total += len(record[0])
-                if found and total > self._query_bytes_max:
+                if found and total > bytes_max:
                     return KeyPage([found[at] for at in sorted(found)], offset + 1)
                 found[offset] = record[0]
             if not offsets:
