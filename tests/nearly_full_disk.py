@@ -2,6 +2,7 @@
 
 import inspect
 import os
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -27,4 +28,8 @@ def fill_disks(patch: pytest.MonkeyPatch, directory: Path, total_bytes: int) -> 
 
 def count_allocated_bytes(directory: Path) -> int:
     """No write fails on such a disk, so a test compares this with `FREE_BYTES`."""
-    return sum(path.lstat().st_blocks * 512 for path in directory.rglob("*"))
+    total = 0
+    for path in directory.rglob("*"):
+        with suppress(FileNotFoundError):  # A running server has just renamed its temporary file.
+            total += path.lstat().st_blocks * 512
+    return total
