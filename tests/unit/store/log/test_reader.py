@@ -541,6 +541,15 @@ async def test_query_is_bounded_in_bytes(rig: Rig) -> None:
     assert [int.from_bytes(record[28:36], "big") for record in found] == last
 
 
+async def test_only_a_query_that_can_be_continued_gets_smaller_pages(rig: Rig, monkeypatch) -> None:
+    monkeypatch.setattr("broker_trio.store.log.reader.PAGE_BYTES_MAX", 8_000)
+    for _ in range(4):
+        rig.append(bytes(3_000), properties=keyed("U", "a"))
+    whole = await rig.reader.page_by_key("T", "a", 64, 0, FOREVER)
+    page = await rig.reader.page_by_key("T", "a", 64, 0, FOREVER, below=FOREVER)
+    assert (len(whole.records), len(page.records)) == (4, 2)
+
+
 @pytest.mark.parametrize("between", [0, 1])
 def test_joined_records_are_the_same_bytes(between: int) -> None:
     """Records come in one piece, without those of other queues between them."""
