@@ -52,7 +52,8 @@ class MessageTimes:
 
         async def work() -> None:
             while keys and not failures:
-                queue, _, offset = key = keys.pop()
+                key = keys.pop()
+                queue, _cuts, offset = key
                 try:
                     at = await self._store.reader.store_time_at(queue.topic, queue.queue_id, offset)
                 except (OSError, Refused) as error:

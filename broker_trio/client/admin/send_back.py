@@ -142,7 +142,7 @@ class _QueueWalk:
     messages: Walk
     next_offset: int
     in_waves: bool
-    repeats_end: int  # So many of the chosen letters may have a copy from another run.
+    repeats_end: int  # Until `chosen_count` reaches it, a letter may have an earlier run's copy.
     chosen_count: int = 0
     batch_begin: int = 0  # the offset of the first letter in the latest batch
     batch_flags: int | None = None  # the sysFlag of its letters; None if no further one may join

@@ -84,19 +84,18 @@ def receipts_of(
     ids = first.offset_message_id.split(",")
     if len(ids) != len(piece):  # a broker that stored the piece as one unit
         ids = [first.offset_message_id] * len(piece)
-    status, _, _, topic, broker_name, queue_id, first_offset, durability, _, epoch = first
     return [  # Arguments by position take half the time.
         Receipt(
-            status,
+            first.status,
             message.message_id,
             ids[index],
-            topic,
-            broker_name,
-            queue_id,
-            first_offset + index,
-            durability,
+            first.topic,
+            first.broker_name,
+            first.queue_id,
+            first.queue_offset + index,
+            first.durability,
             attempt,
-            epoch,
+            first.epoch,
         )
         for index, message in enumerate(piece)
     ]

@@ -40,7 +40,7 @@ class WaveLimits(NamedTuple):
     bytes_max: int  # The message that reaches it is the wave's last.
     strands_at_once: int
     batch_bytes_max: int  # A larger message goes alone, and so with 0 does every message.
-    messages_min: int = 1  # A wave has room for so many, whatever their size.
+    messages_min: int = 1  # A wave with fewer messages is never full, whatever their size.
     growth: float = 1.0  # A full wave adds this share of its size to the next.
 
 

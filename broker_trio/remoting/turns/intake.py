@@ -255,7 +255,7 @@ class RequestIntake:
         if command.code in dispatcher.slow_codes:
             session.share.work += SLOW_REQUEST_WORK
             return TurnEnd.MORE
-        session.share.work += REQUEST_WORK + (size // BYTES_PER_WORK if size > 0 else 0)
+        session.share.work += REQUEST_WORK + max(size, 0) // BYTES_PER_WORK
         if session.is_outbox_full():
             return TurnEnd.MORE
         return None

@@ -214,7 +214,8 @@ class FairScheduler:
             work_before = share.work
             own_work_max = min(turn_work * share.weight, work_max)
             end = taker.take_turn(own_work_max, now, may_send=share.level <= sending_level_max)
-            work = share.last_work = share.work - work_before
+            work = share.work - work_before
+            share.last_work = work
             round_work += work
             # A connection with no request left is charged less, so that it stays ahead of those
             # that always have more.

@@ -80,7 +80,9 @@ class SocketReads:
         if descriptor < 0 or not hasattr(select, "epoll"):
             return await _feed_by_task(stream, max_bytes, take)
         feed = _Feed(descriptor, stream, max_bytes, take)
-        if _read([feed], 0):  # TLS may have decrypted bytes, of which the kernel knows nothing.
+        # TLS may have decrypted bytes, of which the kernel knows nothing.
+        stopped = _read([feed], extra_reads=0)
+        if stopped:
             await trio.lowlevel.checkpoint()
             return feed.is_open
         if self._epoll is None:
