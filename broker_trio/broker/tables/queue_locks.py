@@ -13,6 +13,7 @@ then ends in `HANDOVER_SUFFIX`, and its lock also ends when it leaves the group.
 could not release that lock: those that start after a crash have never heard of its holder.
 """
 
+import math
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol, final
 
@@ -20,7 +21,7 @@ import trio
 
 from broker_trio.broker.tables.lock_holders import LockHolder, LockHolders
 from broker_trio.model import names
-from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
@@ -42,6 +43,9 @@ QUEUES_PER_REQUEST_MAX: Final = 10_000
 NAME_CHARS_MAX: Final = 255  # of a client id or a broker's name
 SWEEP_S: Final = 1.0  # least time between two scans of a full table for expired locks
 SWEEP_MIN: Final = 1_000  # locks; a larger table is also scanned whenever it has doubled
+JAVA_WAIT_S: Final = 0.8
+"""How long Java's request waits for its confirmation. After 1 s the client would close its
+connection, which fails the sends that its process has in flight."""
 
 
 class Lock(NamedTuple):
@@ -96,6 +100,7 @@ class Locks:
         self._changed_groups: set[str] = set()  # whose holders are not in `holders` yet
         self._unconfirmed: dict[str, int] = {}  # by group, the number of its last new grant
         self._grants = 0
+        self._request_gave_up = trio.Event()
         self._has_handed_locks = False
 
     def attach(self, confirmer: GrantConfirmer) -> None:
@@ -112,12 +117,32 @@ class Locks:
         self._changed_groups.clear()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Drop expired locks until cancelled."""
-        task_status.started()
+        """Drop expired locks, and confirm the grants that no request waits for, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._confirm_remaining_grants)
+            task_status.started()
+            while True:
+                await trio.sleep(EXPIRE_S)
+                self.forget_expired(self._clock.monotonic())
+                self._save_holders()
+
+    async def _confirm_remaining_grants(self) -> None:
+        """Otherwise Java would get no lock while each confirmation takes over `JAVA_WAIT_S`."""
         while True:
-            await trio.sleep(EXPIRE_S)
-            self.forget_expired(self._clock.monotonic())
-            self._save_holders()
+            await self._request_gave_up.wait()
+            self._request_gave_up = trio.Event()
+            assert self._confirmer is not None
+            grants = dict(self._unconfirmed)
+            try:
+                await self._confirmer.respond_when_confirmed(Response(), is_start=True)()
+            except Refused:
+                continue  # They stay unconfirmed, so the client's next request is refused too.
+            for group, grant in grants.items():
+                self._note_confirmed(group, grant)
+
+    def _note_confirmed(self, group: str, grant: int) -> None:
+        if self._unconfirmed.get(group) == grant:
+            del self._unconfirmed[group]
 
     def _save_holders(self) -> None:
         """Pass changes on to `holders`. A slave's table is its master's, and stays as it is."""
@@ -168,7 +193,8 @@ class Locks:
         response = Response(body=encode_lock_result(locked, command.serialize))
         # A repeated request changes nothing, and must still wait for the first one's confirmation.
         if is_orderly and group in self._unconfirmed:
-            return self._respond_when_confirmed(group, response)
+            wait_s = JAVA_WAIT_S if command.language == LanguageCode.JAVA else math.inf
+            return self._respond_when_confirmed(group, response, wait_s)
         return response
 
     def _is_sure_master(self) -> bool:
@@ -184,21 +210,27 @@ class Locks:
             return False
         return True
 
-    def _respond_when_confirmed(self, group: str, response: Response) -> Later:
+    def _respond_when_confirmed(self, group: str, response: Response, wait_s: float) -> Later:
         assert self._confirmer is not None
         grant = self._unconfirmed[group]
         # As for a group's start, a full disk must not stop the consumer.
         confirmed = self._confirmer.respond_when_confirmed(response, is_start=True)
 
+        async def confirm_in_time() -> Response | Parked:
+            with trio.move_on_after(wait_s):
+                return await confirmed()
+            self._request_gave_up.set()
+            remark = f"the locks were not saved on enough disks within {wait_s:g} s: ask again"
+            raise Refused(ResponseCode.SYSTEM_BUSY, remark)
+
         async def later() -> Response | Parked:
             try:
-                result = await confirmed()
+                result = await confirm_in_time()
             except Refused:
                 if not self.has_switched_over:
                     raise
                 result = response  # The new master gets this lock with all the others.
-            if self._unconfirmed.get(group) == grant:
-                del self._unconfirmed[group]
+            self._note_confirmed(group, grant)
             return result
 
         return later

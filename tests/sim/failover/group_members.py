@@ -30,9 +30,10 @@ class Member:
         queues = [{"topic": TOPIC, "brokerName": "pair", "queueId": 0}]
         self.body = json.dumps({"consumerGroup": "g", "clientId": name, "mqSet": queues}).encode()
 
-    async def lock(self) -> bool | int:
+    async def lock(self, language: LanguageCode = LanguageCode.PYTHON) -> bool | int:
         """Return whether it has the lock, or the code of a refusal."""
-        response = await self.connection.ask(Command(RequestCode.LOCK_BATCH_MQ, body=self.body))
+        request = Command(RequestCode.LOCK_BATCH_MQ, body=self.body, language=language)
+        response = await self.connection.ask(request)
         return response.code or bool(json.loads(response.body)["lockOKMQSet"])
 
     async def leave_at(self, offset: int) -> None:

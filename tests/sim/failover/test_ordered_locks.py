@@ -5,9 +5,9 @@ import trio
 
 from broker_trio.broker.tables.queue_locks import EXPIRE_S, INHERITED_S, LOCK_S
 from broker_trio.client.consume.queues.locks import TRUST_S
-from broker_trio.model.codes import ResponseCode
+from broker_trio.model.codes import LanguageCode, ResponseCode
 from broker_trio.sim.world import World
-from tests.sim.auto_pair import OldRoute
+from tests.sim.auto_pair import AutoPair, OldRoute
 from tests.sim.failover.group_members import ManualPair, Member, with_members
 from tests.simulated import simulated
 from tests.simulator.cluster.cluster import SimCluster
@@ -83,3 +83,17 @@ async def test_a_replaced_master_renews_no_lock_that_its_successor_will_give_awa
     await until(pair.parts("b").role.is_master)
     await trio.sleep(INHERITED_S - TRUST_S)  # A renewal until then ends before the inherited lock.
     assert await holder.lock() == ResponseCode.SERVICE_NOT_AVAILABLE
+
+
+@pytest.mark.parametrize("kind", [AutoPair, ManualPair])
+@simulated(6)
+async def test_a_slow_slave_does_not_make_java_close_its_connection_over_a_lock(world: World, kind):
+    """Java's timeout is 1 s, and its sends share the connection."""
+    pair, holder, _ = await with_members(world, kind)
+    rival = await member_at(pair, "a", "rival")
+    pair.node("b").disk.slow = 10_000.0
+    with trio.fail_after(1):
+        assert await holder.lock(LanguageCode.JAVA) == ResponseCode.SYSTEM_BUSY
+    await trio.sleep(20)  # until the client's next rebalance
+    assert await rival.lock(LanguageCode.JAVA) is False
+    assert await holder.lock(LanguageCode.JAVA) is True
