@@ -133,6 +133,7 @@ GROUPS: Final = (
     Group("grpc", 150, CLIENTS, ("tests/interop/grpc/",)),
     _on_hosts("deploy", 240, "install_page"),
     _on_hosts("journey", 490, "journey"),
+    _on_hosts("fleet-upgrade", 700, "upgrade_from_init rollback", 2),
     _on_hosts("fleet-operations", 870,
               "scaling backup restart rebuild change destroy support_bundle", 2),
     _on_hosts("fleet-majority", 470, "lost_majority"),

@@ -216,6 +216,14 @@ class Fleet:
         """`site.yml --check --diff`."""
         return self.play("site", "--check", "--diff", **extra)
 
+    def read_versions(self) -> set[str]:
+        """The versions of the current releases of all hosts."""
+        found = set()
+        for host in self.lab.plan.hosts:
+            link = self.lab.execute(host.name, "readlink", "/opt/broker-trio/current").stdout
+            found.add(Path(link.strip()).name.partition("-")[0])
+        return found
+
     # -- a client --------------------------------------------------------------------------------
 
     @property

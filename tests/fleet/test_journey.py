@@ -48,21 +48,12 @@ class WithConsole(Watched):
         return path
 
 
-def versions(fleet: Watched) -> set[str]:
-    """The versions of the current releases of all hosts."""
-    found = set()
-    for host in fleet.lab.plan.hosts:
-        link = fleet.lab.execute(host.name, "readlink", "/opt/broker-trio/current").stdout
-        found.add(Path(link.strip()).name.partition("-")[0])
-    return found
-
-
 def deploy_previous_release(fleet: Watched) -> None:
     fleet.controller = installed(COMMITS[PREVIOUS_VERSION])
     fleet.variables["grafana_package"] = str(build_stub(fleet.directory / "grafana"))
     fleet.variables["broker_takeover"] = "auto"  # A manual pair refuses sends during a restart.
     fleet.play("site")
-    assert versions(fleet) == {PREVIOUS_VERSION}
+    assert fleet.read_versions() == {PREVIOUS_VERSION}
 
 
 def upgrade_under_load(fleet: Watched) -> None:
@@ -72,7 +63,7 @@ def upgrade_under_load(fleet: Watched) -> None:
         fleet.controller = installed()
         play = fleet.play("upgrade")
     ledger.must_be_healthy("upgrade under load")
-    assert versions(fleet) == {__version__}
+    assert fleet.read_versions() == {__version__}
     assert f"changed to {__version__}" in play.output
     assert re.findall(r"new default in broker-a: (\S+)", play.output) == ["store.when_disk_full"]
     assert_no_warning(play.output)
@@ -121,7 +112,7 @@ def roll_back_under_load(fleet: Watched) -> None:
     ledger.must_be_healthy("rollback under load")
     assert fleet.canary_count == 1
     fleet.wait_for_canary()
-    assert versions(fleet) == {PREVIOUS_VERSION}
+    assert fleet.read_versions() == {PREVIOUS_VERSION}
 
 
 @pytest.mark.usefixtures("lab_can_run")
