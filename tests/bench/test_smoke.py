@@ -10,6 +10,7 @@ from tests.bench.benchmarks.catalogue import BENCHMARKS
 from tests.bench.harness import go_load
 from tests.bench.harness.run import Run
 from tests.bench.harness.servers import AS_DEPLOYED, OurCluster
+from tests.bench.harness.turns import Ratio
 from tests.bench.harness.watchers import quiet_service, watched
 from tests.waiting import wait_for
 
@@ -29,6 +30,7 @@ def run():
 def test_quick_run_loses_no_message_and_has_figures_in_every_row(name):
     for title, *cells in command.measure(name, is_quick=True).rows:
         figures = [cell for cell in cells if isinstance(cell, int | float)]
+        figures += [cell.median for cell in cells if isinstance(cell, Ratio)]
         assert 0 < max(figures) < math.inf, title
 
 

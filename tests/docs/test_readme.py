@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.bench.harness import pages
 from tests.docs.shell import shell
 
 ROOT = Path(__file__).parents[2]
@@ -34,3 +35,24 @@ def test_python_example_prints_its_comment(cluster, capsys):
     (program,) = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
     exec(program.replace("127.0.0.1:9876", cluster["nameservers"][0]), {})
     assert capsys.readouterr().out == re.search(r"print.*# (.*\n)", program)[1]
+
+
+def read_measured(benchmark, title):
+    """Return our figure and Apache's from the first row of a benchmark whose title has this."""
+    _, _, block, _ = pages.split_page(benchmark)
+    row = next(line for line in block.splitlines() if title in line)
+    return row.split(" | ")[1:3]
+
+
+def test_figures_are_those_of_the_benchmarks():
+    plain = read_measured("rate", "one group")
+    secured = read_measured("rate-secured", "one group")
+    assert f"| {plain[0]} ({secured[0]}) | {plain[1]} ({secured[1]}) |" in README
+    for benchmark, title, unit in (
+        ("rate", "p50 of a send", "ms"),
+        ("rate", "p99 of a quiet service", "ms"),
+        ("rate", "the master's memory", "MB"),
+        ("grpc", "the proxy's CPU time", "µs"),
+    ):
+        ours, apaches = read_measured(benchmark, title)
+        assert f"| {ours} {unit} | {apaches} {unit} |" in README, title

@@ -79,6 +79,7 @@ def measure_beside_apache(run: Run, *, is_secured: bool) -> Table:
 
 
 def measure_beside_release(run: Run) -> Table:
+    """Only ratios, because the tables beside Apache have our figures for these loads."""
     releases.install_extra(PREVIOUS, "proxy")
     start = partial(run.start, OurCluster, is_pair=True)
     sides = {
@@ -92,20 +93,20 @@ def measure_beside_release(run: Run) -> Table:
     without_c = sides.pop(WITHOUT_C)
     both = {OURS: sides[OURS], WITHOUT_C: without_c}
     rounds = run.take_turns("C module", both, partial(take_turn, run))
-    rows = [[f"messages a second, beside {WITHOUT_C}", *rounds.compare(OURS, WITHOUT_C, "per_s")]]
+    rows = [[f"messages a second, beside {WITHOUT_C}", rounds.ratio(OURS, WITHOUT_C, "per_s")]]
     without_c.kill()
     for shape in SHAPES:
         load = "{producers} producers of {threads} threads".format_map(shape)
         rounds = run.take_turns(load, sides, partial(take_turn, run, **shape), RELEASE_ROUNDS)
         title = f"messages a second, {load}, beside {PREVIOUS}"
-        rows.append([title, *rounds.compare(OURS, PREVIOUS, "per_s")])
+        rows.append([title, rounds.ratio(OURS, PREVIOUS, "per_s")])
     rounds = run.take_turns("peak", sides, partial(take_turn_in_peak, run))
-    title = f"p99 of a quiet service among 5,000 threads, ms, beside {PREVIOUS}"
-    rows.append([title, *rounds.compare(OURS, PREVIOUS, "p99_ms")])
+    title = f"p99 of a quiet service among 5,000 threads, beside {PREVIOUS}"
+    rows.append([title, rounds.ratio(OURS, PREVIOUS, "p99_ms")])
     for cluster in sides.values():
         cluster.start_proxy()
         run.isolate(cluster, cluster.proxy)
     rounds = run.take_turns("proxy", sides, partial(grpc.take_turn, run, "simple"))
-    title = f"the proxy's CPU time for a message, µs, beside {PREVIOUS}"
-    rows.append([title, *rounds.compare(OURS, PREVIOUS, "proxy_us")])
-    return Table(["", OURS, "the other", "ours ÷ the other"], rows)
+    title = f"the proxy's CPU time for a message, beside {PREVIOUS}"
+    rows.append([title, rounds.ratio(OURS, PREVIOUS, "proxy_us")])
+    return Table(["", "ours ÷ the other"], rows)

@@ -53,14 +53,14 @@ def measure_cost(run: Run) -> Table:
     highest = run.take_turns("highest rate", sides, take_whole_turn)
     steady = run.take_turns("2,000 a second", sides, partial(take_whole_turn, rate=2_000))
     rows = [
-        ("the master's CPU time for a message at the highest rate, µs", highest, "master_us"),
-        ("the same at 2,000 a second, µs", steady, "master_us"),
+        ("the master's CPU time for a message at the highest rate", highest, "master_us"),
+        ("the same at 2,000 a second", steady, "master_us"),
         ("messages a second", highest, "per_s"),
     ]
     run.notes.append("The load, the slave and the learner share one core.")
     return Table(
-        ["", THREE, PAIR, "three ÷ pair"],
-        [[title, *rounds.compare(THREE, PAIR, figure)] for title, rounds, figure in rows],
+        ["", "three ÷ pair"],
+        [[title, rounds.ratio(THREE, PAIR, figure)] for title, rounds, figure in rows],
     )
 
 
