@@ -30,9 +30,12 @@ INTRODUCTION = """\
 The signatures, arguments and errors of the client and the test fixtures.
 The [client's guide](../client.md) and [Testing](../testing.md) have explanations and examples,
 and `help()` shows a whole docstring.
-A parameter that is shown without a type has that of [Common parameters](#common-parameters).
+A parameter or attribute without a type has that of [Common parameters](#common-parameters),
+or else that of its default. With the default None, it may also be None.
 A signature without `->` returns None."""
-COMMON_MIN = 3  # the type of a parameter of this many functions is given once
+COMMON_MIN = 3  # the type of a name that is declared this often is given once
+LITERALS = {"str": r"'.*'", "int": r"-?\d+", "float": r"-?\d+\.\d+", "bool": "True|False"}
+"""Defaults that show their type."""
 INTERNAL = {
     "Batch": {"split"},
     "Brokers": {
@@ -116,9 +119,9 @@ def parameters(node: Function) -> Iterator[tuple[str, str, str]]:
             yield name, kind, default
 
 
-def common_types(functions: Iterable[Function]) -> Types:
-    """The types of frequent parameters, by name. Of two with one name, the more frequent."""
-    uses = Counter((name, kind) for node in functions for name, kind, _ in parameters(node))
+def common_types(declared: Iterable[tuple[str, ...]]) -> Types:
+    """The types of frequent names. Of two with one name, the more frequent."""
+    uses = Counter((name, kind) for name, kind, *_ in declared if kind)
     common: Types = {}
     for (name, kind), count in uses.most_common():
         if name.isidentifier() and count >= COMMON_MIN:
@@ -126,10 +129,17 @@ def common_types(functions: Iterable[Function]) -> Types:
     return dict(sorted(common.items()))
 
 
+def is_implied(name: str, kind: str, default: str, common: Types) -> bool:
+    """Whether the page's introduction says that this name has this type."""
+    if name in common:
+        return kind == common[name] or (default == "None" and kind == f"{common[name]} | None")
+    return kind in LITERALS and bool(re.fullmatch(LITERALS[kind], default))
+
+
 def signature(node: Function, common: Types) -> str:
     listed = []
     for name, kind, default in parameters(node):
-        if kind in ("", common.get(name)):
+        if not kind or is_implied(name, kind, default, common):
             listed.append(f"{name}={default}" if default else name)
         else:
             listed.append(f"{name}: {kind} = {default}" if default else f"{name}: {kind}")
@@ -142,39 +152,46 @@ def is_property(node: Function) -> bool:
     return any(ast.unparse(each).endswith("property") for each in node.decorator_list)
 
 
-def attribute_rows(node: ast.ClassDef, lines: list[str]) -> Iterator[tuple[str, str, str]]:
-    """The name, the type with its default, and the docstring or comment of each attribute."""
+def attribute_rows(node: ast.ClassDef, lines: list[str]) -> Iterator[tuple[str, str, str, str]]:
+    """The name, type, default, and docstring or comment of each attribute."""
     for each, after in zip_longest(node.body, node.body[1:]):
         comment = lines[each.end_lineno - 1].partition("  # ")[2].partition("noqa")[0]
         text = after.value.value if isinstance(after, ast.Expr) else comment
         match each:
             case ast.AnnAssign(ast.Name(name), kind, ast.Call(ast.Name("field")) | None):
-                yield name, source(kind), text
+                yield name, source(kind), "", text
             case ast.AnnAssign(ast.Name(name), kind, value):
-                yield name, f"{source(kind)} = {ast.unparse(value)}", text
+                yield name, source(kind), ast.unparse(value), text
             case ast.Assign([ast.Name(name)], value):
-                yield name, f"= {ast.unparse(value)}", text
+                yield name, "", ast.unparse(value), text
             case ast.FunctionDef(name) if is_property(each):
-                yield name, source(each.returns), ast.get_docstring(each) or ""
+                yield name, source(each.returns), "", ast.get_docstring(each) or ""
 
 
 def is_public(owner: ast.ClassDef, name: str) -> bool:
     return not name.startswith("_") and name not in INTERNAL.get(owner.name, ())
 
 
-def attributes(thing: type) -> list[tuple[str, str]]:
-    """The declaration and the description of each public attribute."""
+def public_attributes(thing: Any) -> list[tuple[str, str, str, str]]:
     node = definition(thing)
-    return [
-        (f"{name}: {kind}".replace(": =", " ="), prose(text))
-        for name, kind, text in attribute_rows(node, source_of(thing).splitlines())
-        if is_public(node, name)
-    ]
+    if not isinstance(node, ast.ClassDef):
+        return []
+    rows = attribute_rows(node, source_of(thing).splitlines())
+    return [row for row in rows if is_public(node, row[0])]
 
 
-def attribute_blocks(thing: type) -> Iterator[str]:
+def attributes(thing: type, common: Types) -> list[tuple[str, str]]:
+    """The declaration and the description of each public attribute."""
+    found = []
+    for name, kind, default, text in public_attributes(thing):
+        has_type = bool(kind) and not is_implied(name, kind, default, common)
+        found.append((name + f": {kind}" * has_type + f" = {default}" * bool(default), prose(text)))
+    return found
+
+
+def attribute_blocks(thing: type, common: Types) -> Iterator[str]:
     """One line for the attributes without a description, and a list of the others."""
-    found = attributes(thing)
+    found = attributes(thing, common)
     if bare := [declared for declared, text in found if not text]:
         yield f"Attributes: {codes(bare)}."
     yield items((f"`{declared}`", text) for declared, text in found if text)
@@ -228,7 +245,7 @@ def described(thing: Any, common: Types, title: str = "") -> Iterator[str]:
     yield from docstring(node)
     if bases := [base.__name__ for base in thing.__bases__ if "broker_trio" in base.__module__]:
         yield f"A subclass of `{'` and `'.join(bases)}`."
-    yield from attribute_blocks(thing)
+    yield from attribute_blocks(thing, common)
     if copies := [each.name for each in methods(node) if is_copy(node, each)]:
         yield f"With the arguments and errors of `{ORIGINALS[node.name]}`: {codes(copies)}."
     own = functions_of(thing)
@@ -244,19 +261,21 @@ def described(thing: Any, common: Types, title: str = "") -> Iterator[str]:
             yield from docstring(method) if name in IN_FULL else essentials(method)
 
 
-def summary(thing: type) -> str:
+def summary(thing: type, common: Types) -> str:
     """An error or an event as an item of a list: its name, attributes and docstring."""
-    declared = codes(declared for declared, _ in attributes(thing))
+    declared = codes(declared for declared, _ in attributes(thing, common))
     name = f"**`{thing.__name__}`**" + f" ({declared})" * bool(declared)
     return items([(name, " ".join(docstring(definition(thing))))])
 
 
-def error_tree(errors: list[type], base: type = Exception, indent: str = "") -> Iterator[str]:
+def error_tree(
+    errors: list[type], common: Types, base: type = Exception, indent: str = ""
+) -> Iterator[str]:
     """A nested list, with each error below its base class."""
     for each in errors:
         if base in each.__bases__:
-            yield indent + summary(each)
-            yield from error_tree(errors, each, indent + "    ")
+            yield indent + summary(each, common)
+            yield from error_tree(errors, common, each, indent + "    ")
 
 
 def common_list(common: Types) -> str:
@@ -276,7 +295,8 @@ def exported(module: ModuleType) -> list[Any]:
 def page() -> str:
     public = exported(broker_trio)
     errors = [each for each in public if inspect.isclass(each) and issubclass(each, Exception)]
-    kinds = [*vars(events).values(), *vars(consumer_events).values()]
+    named = [*vars(events).values(), *vars(consumer_events).values()]
+    kinds = [each for each in named if events.Event in getattr(each, "__bases__", ())]
     subjects = {
         "Client: `broker_trio`": [each for each in public if each not in errors],
         "Subscriptions and the pull API": [ConsumerOptions, Batch, Puller, Pull],
@@ -290,8 +310,12 @@ def page() -> str:
     admin = {
         f"admin.{name}": type(part) for name, part in list_parts(Admin(Mock(), Mock())).items()
     }
-    everything = chain(*subjects.values(), admin.values())
-    common = common_types(node for each in everything for node in functions_of(each))
+    everything = list(chain(*subjects.values(), admin.values()))
+    declared = [
+        *(row for each in everything for node in functions_of(each) for row in parameters(node)),
+        *(row for each in (*everything, *kinds) for row in public_attributes(each)),
+    ]
+    common = common_types(declared)
 
     blocks = [INTRODUCTION]
     for heading, things in subjects.items():
@@ -303,11 +327,9 @@ def page() -> str:
     blocks += [
         "## Errors: `broker_trio`",
         "Each error stands below its base class.",
-        "\n".join(error_tree(errors)),
+        "\n".join(error_tree(errors, common)),
         "## Events: `broker_trio.client.events` and `consumer_events`",
-        "\n".join(
-            summary(each) for each in kinds if events.Event in getattr(each, "__bases__", ())
-        ),
+        "\n".join(summary(each, common) for each in kinds),
         "## Common parameters",
         common_list(common),
     ]

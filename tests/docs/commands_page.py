@@ -19,14 +19,21 @@ including the commands that only units and playbooks call.
 [Commands](../commands.md) explains them by task, and has the exit codes.
 A command's `--help` may say more.
 
-A command's first line has its arguments and the [common options](#common-options) that it takes.
-`[CONNECTION]` stands for all [connection options](#connection-options). Its other options follow \
-its description."""
+Below its name, a command has its arguments and the [common options](#common-options) that it takes.
+Its other options follow its description.
+`[CONNECTION]` stands for all [connection options](#connection-options), `[USUAL]` for those and \
+`--json`, and `[CONFIRMATION]` for `--max-unread`, `--yes` and `--dry-run`."""
 COMMON_MIN = 6  # an option of this many commands is described at the top
-SHORT_WORDS = 6  # a description of this length is repeated, since a link would be no shorter
+SHORT_WORDS = 6  # a description of this length is repeated rather than given a link of its own
 CONNECTION = (
     "--nameserver", "--timeout", "--profile", "--user", "--secret-file", "--tls", "--ca-file",
 )  # fmt: skip
+SETS = {
+    "CONFIRMATION": ("--max-unread", "--yes", "--dry-run"),
+    "USUAL": ("--json", *CONNECTION),
+    "CONNECTION": CONNECTION,
+}
+"""Common options that come together, by the name that stands for all of them."""
 IN_FULL = {
     "address", "backup check", "backup claim", "backup drill", "backup ship", "backup step",
     "backup take", "bench", "bench capacity", "canary", "cluster forget-proxy", "cluster free",
@@ -55,18 +62,20 @@ def placeholder(parameter: click.Parameter) -> str:
     return (parameter.type.name if is_option else parameter.name).upper().split()[0]
 
 
-def usage(path: str, command: click.Command, common: list[str]) -> str:
-    """The command with its arguments and the names of its common options."""
-    words = [path]
+def usage(command: click.Command, common: list[str]) -> str:
+    """The command's arguments and the names of its common options, if it has any."""
+    words = []
     for argument in command.params:
         if isinstance(argument, click.Argument) and argument.expose_value:
             word = placeholder(argument).removesuffix("...")
             if not argument.required and not word.startswith("["):
                 word = f"[{word}]"
             words.append(word + "..." * (argument.nargs < 0))
-    if set(CONNECTION) <= set(common):
-        common = [*(name for name in common if name not in CONNECTION), "CONNECTION"]
-    return f"`{' '.join([*words, *(f'[{name}]' for name in common)])}`"
+    for title, members in SETS.items():
+        if set(members) <= set(common):
+            common = [*(name for name in common if name not in members), title]
+    words += (f"[{name}]" for name in common)
+    return f"`{' '.join(words)}`" if words else ""
 
 
 def option_row(option: click.Option) -> Row:
@@ -111,10 +120,11 @@ def option_blocks(path: str, rows: list[Row], homes: dict[Row, str]) -> Iterator
 
     `homes` has the first command of each option, and gains those that are new.
     """
+    firsts = {row: homes.setdefault(row, path) for row in rows}
+    linked = {home for row, home in firsts.items() if len(row[1].split()) > SHORT_WORDS}
     by_home = defaultdict(list)
-    for row in rows:
-        is_short = len(row[1].split()) <= SHORT_WORDS
-        by_home[path if is_short else homes.setdefault(row, path)].append(row)
+    for row, home in firsts.items():
+        by_home[home if home in linked else path].append(row)
     yield items(by_home.pop(path, []))
     for home, shared in by_home.items():
         yield f"As for [`{home}`](#{home.replace(' ', '-')}): {codes(map(long_name, shared))}."
@@ -158,7 +168,7 @@ def page() -> str:
         shared = [row for row in rows if row in common.values()]
         blocks.append(f"{'###' if ' ' in path else '##'} `{path}`")
         if not isinstance(command, click.Group):
-            blocks.append(usage(path, command, [long_name(row) for row in shared]))
+            blocks.append(usage(command, [long_name(row) for row in shared]))
         blocks += description(path, command)
         blocks += option_blocks(path, [row for row in rows if row not in shared], homes)
     return page_of("Command-line reference", blocks)

@@ -414,8 +414,12 @@ def find_servers_and_notes(
 
 
 def describe_requests(rows: list[list[str]]) -> str:
-    """A table of the requests that have a note."""
-    return table(["request", "note"], [row for row in rows if row[1]])
+    """A table of the requests that have a note. Those with the same note share a row."""
+    by_note: dict[str, list[str]] = {}
+    for request, note in rows:
+        if note:
+            by_note.setdefault(note, []).append(request)
+    return table(["request", "note"], [[", ".join(same), note] for note, same in by_note.items()])
 
 
 def describe_refusal(code: RequestCode) -> str:

@@ -7,10 +7,11 @@ from collections.abc import Iterator
 import msgspec
 
 from broker_trio.cli.servers.config_example import read_comments, struct_of, toml_text
-from tests.docs.markdown import page_of, paragraphs, prose, table
+from tests.docs.markdown import codes, page_of, paragraphs, prose, table
 
 INTRODUCTION = """\
-Every setting of brokers, nameservers and the console, with its default. A name ends in its unit.
+Every setting of brokers, nameservers, proxies and the console, with its default.
+A name ends in its unit.
 [Configuration](../configuration.md) explains the files, the values and the environment variables.
 In an [inventory](../operating/inventory.md), put them into `broker_settings` or \
 `nameserver_settings`."""
@@ -37,7 +38,7 @@ def rows(config: msgspec.Struct) -> Iterator[list[str]]:
 
 
 def page() -> str:
-    blocks, seen = [INTRODUCTION], []
+    blocks, seen, of_broker = [INTRODUCTION], [], []
     for role in ("broker", "nameserver", "proxy", "console"):
         for name, config in sections(struct_of(role)()):
             blocks.append(f"### `[{name}]`" if name else f"## {role.capitalize()}")
@@ -46,5 +47,13 @@ def page() -> str:
                 continue
             seen.append((name, config))
             blocks += paragraphs(inspect.cleandoc(type(config).__doc__ or ""))
-            blocks.append(table(["setting", "default", "meaning"], rows(config)))
+            found = list(rows(config))
+            shared = [row for row in found if (name, row) in of_broker]
+            own = [row for row in found if row not in shared]
+            blocks.append(table(["setting", "default", "meaning"], own))
+            if shared:
+                names = codes(row[0].strip("`") for row in shared)
+                blocks.append(f"As for [the broker](#{name or 'broker'}): {names}.")
+            if role == "broker":
+                of_broker += ((name, row) for row in found)
     return page_of("Settings", blocks)
