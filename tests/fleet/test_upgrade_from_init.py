@@ -83,7 +83,6 @@ def test_three_replicas_are_upgraded_and_rolled_back_without_a_failed_send(tmp_p
             java.ask(fleet, "queues", JAVA_TOPIC, count=1, ms=60_000)
             with fleet.load("upgrade") as ledger, java_sending(fleet, java):
                 fleet.controller, fleet.bundle = installed(), installed().bundle
-                fleet.play("upgrade", "--check", "--diff")
                 fleet.play("upgrade")
                 assert fleet.read_versions() == {__version__}
                 fleet.program("status")

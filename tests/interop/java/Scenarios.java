@@ -293,7 +293,7 @@ public class Scenarios {
             });
         }
         ex.shutdown();
-        ex.awaitTermination(600, TimeUnit.SECONDS);
+        ex.awaitTermination(1, TimeUnit.DAYS); // An earlier shutdown would fail the threads' next sends.
         p.shutdown();
         Map<String, Object> m = new LinkedHashMap<>();
         m.put("acked", new ArrayList<>(acked));
