@@ -107,7 +107,9 @@ def test_inventory_that_chose_nothing_gets_the_safe_defaults_and_keeps_them(tmp_
         fleet.play("site")
         (old,) = read_releases(fleet)
         fleet.controller = installed()
-        assert list_new_defaults(fleet.play("site", "--check")) == changing
+        too_early = fleet.play("site", good=False)
+        assert "ns1 has no release that can apply topics and groups" in too_early.failures
+        assert too_early.changed_tasks == set()
         fleet.bundle = installed().bundle
         assert list_new_defaults(fleet.play("upgrade", "--check")) == changing
         assert read_modes(fleet) == ("manual", {"delete"})

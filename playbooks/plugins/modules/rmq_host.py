@@ -362,7 +362,11 @@ def debian_packages(module: AnsibleModule, names: list[str]) -> list[str]:
 def installed(root):
     """The releases that are installed completely, for a Python that the host still has."""
     directories = map(os.path.dirname, glob.glob(root + "/*/.installed"))
-    return sorted(os.path.basename(directory) for directory in directories if runs(directory))
+    return sorted(
+        os.path.basename(directory)
+        for directory in directories
+        if runs(directory) and not os.path.islink(directory)  # `current` and `previous` are links.
+    )
 
 
 def bundles(root):

@@ -63,3 +63,9 @@ def test_host_without_a_release_has_no_commands(tmp_path: Path) -> None:
 def test_program_that_a_play_has_chosen_stays() -> None:
     cli = rmq_cli.Cli(Played({}))
     assert (cli.use_newest_release(), cli.program) == (True, sys.executable)
+
+
+def test_the_link_to_a_release_is_not_taken_for_another_release(tmp_path: Path) -> None:
+    """The plan would not see that a host has only a release that cannot apply topics."""
+    on_host(tmp_path, "0.13.0-aa")
+    assert plugin("modules/rmq_host.py").installed(str(tmp_path)) == ["0.13.0-aa"]
