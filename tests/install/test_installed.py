@@ -87,6 +87,7 @@ def test_emulated_arm64_writes_and_sends_the_same_bytes(source: Path, tmp_path: 
     wheels = bundled(sys.executable, source, "--cpu", "aarch64", "--up-to", "3.11")
     for file in (*wheels, *wheels[0].parent.glob("compiled.zip")):  # QEMU would compile for minutes
         shutil.unpack_archive(file, packages, "zip")
+    (packages / "tests").symlink_to(source / "tests")  # The scenarios are not in the wheel.
     emulated = ["env", f"PYTHONPATH={packages}", f"PYTHONHOME={root}/usr", "BROKER_TRIO_NATIVE=1"]
     emulated += ["qemu-aarch64", "-L", root, root / "usr/bin/python3.11"]
     there = run(*emulated, "-c", WRITTEN, "pair_kill", cwd=tmp_path).split()
