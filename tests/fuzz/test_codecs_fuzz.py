@@ -12,7 +12,8 @@ import pydantic
 import pytest
 
 from broker_trio import BodyUnreadable, Json, Msgpack, Pydantic
-from tests.fuzz.mutate import forge, survives
+from broker_trio.worker.plain_payloads import make_plain_decoder
+from tests.fuzz.mutate import forge, hunt, survives
 from tests.seeds import short_and_long
 
 
@@ -60,6 +61,19 @@ class Wide:
     notes: Any = None
 
 
+@dataclasses.dataclass
+class Count:
+    count: int
+
+
+@dataclasses.dataclass
+class Delivery:
+    """msgspec refuses the union, so this is read part by part."""
+
+    stock: Count | Narrow
+    notes: Any = None
+
+
 BODY = {
     "kind": "placed",
     "at": "2027-01-31T09:00:00Z",
@@ -80,6 +94,13 @@ CODECS = {
     "pydantic": (Pydantic(Placed), msgspec.json),
     "best fit": (Json(Narrow | Wide), msgspec.json),
     "best fit of both libraries": (Json(Placed | Envelope), msgspec.json),
+    "union in a field": (Json(Delivery), msgspec.json),
+}
+PLAIN_KINDS = {
+    "text": str,
+    "msgspec's constraint": Annotated[str, msgspec.Meta(max_length=8)],
+    "pydantic's constraint": Annotated[bytes, pydantic.Field(max_length=8)],
+    "choice": Literal["paid", "new"],
 }
 
 
@@ -110,3 +131,10 @@ def test_deeply_nested_body_is_a_value_or_unreadable(name):
 
     depths = (1, 150, 400, 900, 200_000)
     assert {survives(codec.decode, nest(one), BodyUnreadable) for one in depths} == {True, False}
+
+
+@short_and_long(1, 300, 10_000)
+@pytest.mark.parametrize("name", PLAIN_KINDS)
+def test_mutated_plain_payload_is_a_value_or_unreadable(name, seed, rounds):
+    decode = make_plain_decoder(PLAIN_KINDS[name])
+    assert all(hunt(decode, [b"paid", b'"new"'], rounds, seed, BodyUnreadable))

@@ -4,7 +4,9 @@ import random
 
 import cbor2
 import msgspec
+import pytest
 
+from broker_trio.broker.groups.peer_starts import PeerResponses
 from broker_trio.broker.groups.queue_tally import FilteredRange, QueueTally, SkippedRange
 from broker_trio.broker.groups.table import _parse_tallies
 from broker_trio.broker.groups.tags import SavedTags, Tag, TagState, TopicTags
@@ -12,8 +14,9 @@ from broker_trio.client.admin.verdicts import judge_passed
 from broker_trio.model.group import FILTER_WAIT, SubscriptionGroupConfig, filter_wait_s
 from broker_trio.model.message import MessageExt
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
+from broker_trio.wire.bodies.group import StartedGroup, StartedGroups, StartedTag
 from broker_trio.wire.bodies.offsets import OffsetWrapper
-from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.frames.command import Command, Serialize
 from tests.fuzz.mutate import forge, hunt, survives
 from tests.seeds import short_and_long
 
@@ -34,6 +37,7 @@ TALLY = QueueTally(
     ),
     tags=TAGS,
 )  # fmt: skip
+STARTED = StartedGroups([StartedGroup("g", 1_500, ["orders"], [StartedTag("TAG", "a", True)])])
 MESSAGES = [
     MessageExt(
         topic="orders", queue_id=0, queue_offset=offset, physical_offset=0,
@@ -92,3 +96,17 @@ def test_forged_undelivered_ranges_give_a_track_or_a_protocol_error(seed, rounds
     body = {"undelivered": msgspec.to_builtins(TALLY.list_undelivered(40))}
     forged = (forge(rng, body, cbor2.dumps) for _ in range(rounds))
     assert {survives(track_messages, one) for one in forged} == {True, False}
+
+
+@short_and_long(1, 100, 10_000)
+@pytest.mark.parametrize(
+    ("serialize", "encode"),
+    [(Serialize.JSON, msgspec.json.encode), (Serialize.CBOR, cbor2.dumps)],
+    ids=["json", "cbor"],
+)
+def test_forged_starts_of_a_peer_are_read_or_count_as_silence(serialize, encode, seed, rounds):
+    rng = random.Random(seed)
+    bodies = (forge(rng, msgspec.to_builtins(STARTED), encode) for _ in range(rounds))
+    responses = PeerResponses([Command(0, body=body, serialize=serialize) for body in bodies])
+    assert responses.decode_started()
+    assert responses.silent

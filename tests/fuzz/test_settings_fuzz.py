@@ -19,12 +19,15 @@ from broker_trio.broker.tables.live_values import (
     write_value,
     write_values,
 )
+from broker_trio.broker.tables.lock_holders import LockHolder, SavedLockHolders, _decode_holders
 from broker_trio.broker.tables.returned_runs import SavedRuns, decode_runs
 from broker_trio.model.deletion import DeletionOfTopic, add_up_deletion
 from broker_trio.model.settings.apache import apache_texts
 from broker_trio.model.settings.live import LIVE_KEYS, QUOTA_KEYS, find_live_name
 from broker_trio.store import snapshot
+from broker_trio.wire.balance import Balance
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
+from broker_trio.wire.bodies.offsets import ConsumeStats, RemovedCopies
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.retention import (
     IGNORABLE,
@@ -32,6 +35,8 @@ from broker_trio.wire.retention import (
     DeletionLoss,
     FreeingPlan,
     FreeingRequest,
+    OverdueHold,
+    OverdueHolds,
     RetentionHold,
     SettingChange,
     SettingsPreview,
@@ -59,6 +64,7 @@ DELETION = add_up_deletion(
     new_groups=["audit"],
 )
 LOSS = DeletionLoss(segments=1, bytes=9, unread=3, deletion=DELETION)
+HOLDERS = SavedLockHolders({"billing": [LockHolder("orders", "broker-a", 3, "10.0.0.7@1")]})
 BODIES = [
     SettingsQuestion(changes={"retention_hours": "7d"}, file_text="[store]\n"),
     SettingsPreview(changes=[SettingChange("k", "1", "2")], needs_restart=["port"], deletes=LOSS),
@@ -68,6 +74,11 @@ BODIES = [
         keeps=[RetentionHold("group", 5_000, "billing has not consumed it", "billing")],
     ),
     BackupProgress(kind="bucket", end=4_096),
+    OverdueHolds([OverdueHold("billing", "orders", "it has no members", "group delete billing")]),
+    ConsumeStats(
+        balances=[Balance(topic="orders", stored=9, skipped={"reset": 2}, margins={"dead": 1})],
+        removed_copies=[RemovedCopies("%DLQ%billing", 4_096, 7)],
+    ),
 ]  # fmt: skip
 
 
@@ -121,6 +132,7 @@ def test_quota_from_a_file_is_saved_with_any_name():
         pytest.param(decode_entries, SavedSettings(ENTRIES), id="live settings"),
         pytest.param(_decode_ends, SavedBackupEnds({"bucket": BackupEnd(9, 7)}), id="backup ends"),
         pytest.param(decode_runs, SavedRuns({"%DLQ%g@0": [(2, 4), (7, 8)]}), id="returned letters"),
+        pytest.param(_decode_holders, HOLDERS, id="lock holders"),
     ],
 )
 def test_forged_table_is_a_value_or_a_protocol_error(decode, saved, seed, rounds):

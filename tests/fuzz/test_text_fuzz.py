@@ -3,9 +3,16 @@
 from base64 import urlsafe_b64encode
 
 import pytest
+from click import BadParameter
 
 from broker_trio.broker.admin.runtime import parse_properties_text
+from broker_trio.broker.pair.stream.refusals import RefusedPeerError
+from broker_trio.broker.pair.stream.releases import check_release
+from broker_trio.cli.group.changes import read_attributes
+from broker_trio.cli.topic.apply import read_expected
+from broker_trio.console.bodies import contains
 from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.key_queues import parse_key_counts
 from broker_trio.model.parse.addresses import read_cluster_url
 from broker_trio.model.parse.numbers import read_integer
 from broker_trio.model.parse.quantities import Quantity
@@ -17,6 +24,9 @@ from broker_trio.model.settings.apache import read_levels
 from broker_trio.model.settings.attribute_values import parse_attributes
 from broker_trio.model.settings.placement import RESERVE_TIME, read_retention, retention_hours_of
 from broker_trio.model.sql.compiler import compile_sql
+from broker_trio.model.sql.java_numbers import read_number
+from broker_trio.model.tag_mistakes import find_tag_mistake
+from broker_trio.ops.install.inventory import read_three_hosts
 from broker_trio.proxy.calls.tokens import read_handle, read_transaction_id
 from broker_trio.proxy.status import CallRefused
 from broker_trio.wire.java_properties import parse_config
@@ -65,6 +75,12 @@ AMOUNTS = [
     b"48", b"1e3", b"2 days", b"1y", b"1.2GiB", b"60 MiB/min", b"2.5k/s", b"1M", b"100 %", b"1",
     DIGITS, DIGITS + b"k/ms", b"9" * 298 + b"G/ms",
 ]  # fmt: skip
+JAVA_NUMBERS = [b"-007", b" 1.5e3f ", b"0x1.8p1023d", b"-Infinity", DIGITS]
+GROUP_ATTRIBUTES = [
+    b"priority.factor=5",
+    b"+lite.sub.client.quota=20,-priority.factor",
+    b'{"lite.sub.reset.offset.exclusive": true, "priority.factor": null}',
+]
 PARSERS = {
     "proxy header": (decode_client, RemoteProtocolError, PROXY_HEADERS),
     "traces": (lambda data: decode_steps(data, "client"), NEVER, [*TRACES, DIGITS]),
@@ -111,6 +127,18 @@ PARSERS = {
         NEVER,
         [b"72"],
     ),
+    "release": (
+        of_text(lambda text: check_release("a peer", text)),
+        RefusedPeerError,
+        [b"0.13.0", b"0.14.0.dev3+g7be2e12", DIGITS],
+    ),
+    "key counts": (of_text(parse_key_counts), ValueError, [b"broker-a:4;broker-b:16", DIGITS]),
+    "java number": (read_number, NEVER, JAVA_NUMBERS),
+    "tags": (of_text(find_tag_mistake), NEVER, [b"new || paid", b"a,b*", *FILTERS]),
+    "group attributes": (of_text(read_attributes), BadParameter, GROUP_ATTRIBUTES),
+    "expected retention": (of_text(read_expected), ValueError, [b"archive:720:reserved", DIGITS]),
+    "three hosts": (of_text(read_three_hosts), ValueError, [b"mq1,mq2.example,10.0.0.3", DIGITS]),
+    "searched body": (lambda data: contains(data, "ä"), NEVER, [rb'{"a": "\u00e4\"\\"}']),
 }
 
 

@@ -18,7 +18,7 @@ from broker_trio.wire.classic_ha import Chunks, Reports, encode_head, encode_rep
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import decode_header, encode
-from broker_trio.wire.records.batch import decode_batch
+from broker_trio.wire.records.batch import decode_batch, read_first_properties
 from broker_trio.wire.records.properties import find_property, parse_properties, tags_code_of
 from broker_trio.wire.records.record import check_record, decode_records
 from broker_trio.wire.replication import FRAME_BYTES_MAX, FrameKind, ReplicationFrames, _decode
@@ -138,6 +138,7 @@ DECODERS = {
     "cbor header": (headers(Serialize.CBOR), CBORS),
     "records": (records, RECORDS),
     "batch": (decode_batch, [BATCH_ITEM, BATCH_ITEM * 3]),
+    "first properties": (read_first_properties, [BATCH_ITEM, BATCH_ITEM * 3]),
     "properties": (properties, PROPERTIES),
     "born times": (born_times, [encode_born_times([1_700_000_000_000, 0, -1]).encode()]),
     "json": (names_and_texts, TEXTS),
@@ -149,7 +150,7 @@ DECODERS = {
     "replication payload": (replication_payload, [frame[8:] for frame in STREAM]),
     "message id": (identifiers, [b"7F00000100002A9F00000000000003E8", b"20" * 28]),
 }
-TOTAL = {"host", "properties"}  # these may accept or refuse everything
+TOTAL = {"host", "properties", "first properties"}  # these may accept or refuse everything
 
 
 @pytest.mark.parametrize("name", DECODERS)
