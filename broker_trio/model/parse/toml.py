@@ -36,3 +36,5 @@ def read_toml(text: str) -> dict[str, Any]:
         habits = (advice for shape, advice in _HABITS if shape.search(line))
         habit = pasting_mistake(line) or next(habits, "")
         raise ValueError(f"{error}{habit and ': '}{habit}") from error
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None

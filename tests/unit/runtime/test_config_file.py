@@ -124,6 +124,7 @@ async def test_a_report_takes_no_list_and_does_not_call_it_in_force(autojump_clo
         (EDITED + "hidden", "has a mistake"),
         (EDITED + 'mode = "hidden"', "has a mistake"),
         (EDITED.replace("d:", "b:"), "has a mistake"),
+        pytest.param("hidden = " + "[" * 5_000, "has a mistake", id="nested too deeply"),
         ("", "ends without nameservers"),
         (EDITED.partition("others")[0], "ends without replication.others"),
     ],
