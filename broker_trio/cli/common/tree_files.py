@@ -41,8 +41,15 @@ def _parse_json_or_yaml(text: str, *, all_text: bool) -> Any:
     try:
         root = yaml.compose(text, yaml.BaseLoader)
         tree = yaml.load(text, yaml.BaseLoader if all_text else yaml.SafeLoader)  # noqa: S506
-    # Bad YAML tags raise the last three.
-    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:
+    # PyYAML lets the built-in errors out for a bad tag or a huge number.
+    except (
+        yaml.YAMLError,
+        ValueError,
+        LookupError,
+        AttributeError,
+        TypeError,
+        OverflowError,
+    ) as error:
         mark = getattr(error, "problem_mark", None)
         if mark is None:
             raise ValueError("it is neither JSON nor YAML") from None
@@ -61,7 +68,9 @@ def _refuse_repeated_keys(keys: list[Any]) -> None:
     """
     seen = set()
     for key in keys:
+        line = key.start_mark.line + 1
+        if not isinstance(key.value, str):
+            raise ValueError(f"line {line} has a key that is not a name")  # noqa: TRY004
         if key.value in seen:
-            line = key.start_mark.line + 1
             raise ValueError(f"line {line} repeats a key, and would replace it: merge the two")
         seen.add(key.value)
