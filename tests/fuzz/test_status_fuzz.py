@@ -73,3 +73,7 @@ async def test_forged_alerts_are_listed_or_reported_as_unread(is_read, seed, rou
     rng = random.Random(seed)
     forged = (forge(rng, ALERTS, msgspec.json.encode) for _ in range(rounds))
     assert {await is_read(one) for one in forged} == {True, False}
+
+
+async def test_deeply_nested_alerts_are_reported_as_unread(is_read):
+    assert not await is_read(b'[{"receivers": ' + b"[" * 1_000_000)

@@ -32,7 +32,7 @@ async def fetch_alerts(url: str, timeout_s: float) -> tuple[FiringAlert, ...]:
         if response.status != 200:
             raise AlertsUnread(f"the Alertmanager responded with HTTP status {response.status}")
         posted = msgspec.json.decode(response.body, type=list[_PostedAlert])
-    except (OSError, ValueError) as error:
+    except (OSError, ValueError, msgspec.DecodeError, RecursionError) as error:
         raise AlertsUnread(f"no list from the Alertmanager: {error}") from error
     alerts = (
         FiringAlert(
