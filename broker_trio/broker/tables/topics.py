@@ -27,7 +27,7 @@ from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model import names
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.key_queues import KeyCounts
+from broker_trio.model.key_queues import NEW_TOPIC_QUEUES_MAX, KeyCounts
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.placement import (
     NO_TOPIC_RETENTION,
@@ -167,8 +167,7 @@ class BrokerTopics:
 
         A power loss before topics.json is written, or a failover before the slave has it, can lose
         a new topic whose acknowledged message is in the commit log. No consumer would find that
-        message. The number of queues is lost too, and producers keep sending to all that they know,
-        so an ordinary topic gets at least the default. `topics_max` is ignored. Returns the names.
+        message. `topics_max` is ignored. Returns the names.
         """
         self._complete_system_topics()  # the table may be a copy of another broker's
         missing = [
@@ -186,8 +185,15 @@ class BrokerTopics:
         return restored
 
     def _build_restored_config(self, topic: str, nums: int) -> TopicConfig:
+        """The number of queues is lost too. With another one, ordering keys would move.
+
+        A command waits until its topic is durable, so this one most likely came from a send. That
+        gave it the clients' default number of queues, unless the log shows that it has more.
+        """
         if not (names.is_retry(topic) or names.is_dlq(topic) or topic in names.NOT_SENDABLE):
-            nums = max(nums, self._settings.default_topic_queue_nums)
+            most = self._settings.default_topic_queue_nums
+            usual = min(NEW_TOPIC_QUEUES_MAX, most)
+            nums = usual if nums <= usual else max(nums, most)
         return TopicConfig(topic, read_queue_nums=nums, write_queue_nums=nums, perm=RW)
 
     def _encode(self) -> list[bytes]:

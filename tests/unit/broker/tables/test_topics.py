@@ -151,9 +151,17 @@ async def test_a_topic_with_messages_and_no_entry_gets_one_again(autojump_clock,
         broker.put("Lost", 2)
         await broker.store.stop()
     async with running(disk=disk) as broker:
-        assert broker.parts.topics.get("Lost").read_queue_nums == 8  # producers may know of as many
+        assert broker.parts.topics.get("Lost").read_queue_nums == 4
         assert [message.body for message in broker.messages("Lost", 2)] == [b"x"]
     assert Tables().load().topics.restore({"%LMQ%x": 1, "Empty": 0}) == []
+
+
+@pytest.mark.parametrize(("asked", "used"), [(4, 1), (4, 4), (8, 5), (8, 8)])
+def test_a_restored_topic_has_the_queues_that_its_first_send_gave_it(topics, asked, used):
+    """With other queues, the next message of an ordering key could overtake the first."""
+    created = topics.create_for_send("Kept", "TBW102", asked)
+    topics.restore({"Lost": used})
+    assert topics.get("Lost").write_queue_nums == created.write_queue_nums
 
 
 def test_restore_warns_of_a_lost_topic_but_not_of_the_brokers_own():
@@ -176,7 +184,7 @@ def test_full_table_still_admits_topics_found_in_the_log():
     topics.put(TopicConfig("First"))
     assert refused(topics.put, TopicConfig("Second")).code == 1
     assert topics.restore({"Second": 3}) == ["Second"]
-    assert topics.get("Second").read_queue_nums == 8
+    assert topics.get("Second").read_queue_nums == 4
 
 
 async def test_no_message_is_stored_before_there_is_a_topics_file(autojump_clock):
