@@ -49,6 +49,8 @@ def list_reasons(wanted: Server, deployed: DeployedServer) -> list[str]:
 
 
 def _list_changed_keys(wanted: Server, deployed: DeployedServer) -> list[str]:
+    if wanted.settings_sha256 and wanted.settings_sha256 == deployed.settings_sha256:
+        return []  # It has started with the wanted file, whatever was written there since.
     keys = {
         key
         for key in (*wanted.settings, *deployed.settings)

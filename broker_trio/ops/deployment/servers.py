@@ -17,7 +17,8 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
 
     `nameservers` is the list in its settings, in which a nameserver counts itself. `settings` has a
     digest of each value by its dotted key, since a value may be a secret. `files` has the sha256 of
-    the other files that the server reads when it starts, by path.
+    the other files that the server reads when it starts, by path. `settings_sha256` is that of the
+    settings file with which a nameserver or broker is to start, or has started.
     """
 
     kind: Kind
@@ -34,6 +35,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
     may_run_degraded: bool = True
     settings: dict[str, str] = {}
     files: dict[str, str] = {}
+    settings_sha256: str = ""
     release: str = ""
 
     @property

@@ -140,6 +140,7 @@ def describe_servers(states: dict[str, str]) -> list[dict[str, Any]]:
             instance=instance,
             release=release,
             files=files,
+            settings_sha256=files.get(path, ""),
             is_running=is_running,
             is_enabled=os.path.lexists(ENABLED + unit),
             has_newer_file=kind not in STATELESS and files.get(path) != sha256_of(text),

@@ -65,6 +65,21 @@ def test_a_server_restarts_exactly_if_it_runs_and_only_a_start_applies_a_change(
         assert plan.is_settled == (is_running and not expected)
 
 
+@pytest.mark.parametrize(("started_with", "restarts"), [("wanted", 0), ("edited", 1)])
+def test_an_edit_of_its_file_restarts_only_a_server_that_has_started_with_it(
+    started_with: str, restarts: int
+) -> None:
+    nameserver, broker = (replace(one, settings_sha256="wanted") for one in make_cluster()[:2])
+    edited = deploy(
+        broker,
+        settings={"log_json": "0"},
+        settings_sha256=started_with,
+        in_force=InForce(pending_restart=("log_json",) if started_with == "wanted" else ()),
+    )
+    plan = make_plan(make_survey([nameserver, broker], [deploy(nameserver), edited]))
+    assert len(plan.restarts) == restarts
+
+
 def test_the_plan_for_an_unchanged_healthy_cluster_is_empty() -> None:
     wanted = [
         *make_cluster()[2:],
