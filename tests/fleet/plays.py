@@ -310,7 +310,12 @@ class Fleet:
             yield
         finally:
             self.wait_until_healthy()  # a replica that misses the resume brings its pause back
-            self.program("pair", "resume", "broker-a")
+            self.resume()
+
+    def resume(self) -> None:
+        """End the pause of automatic failover. The command fails until all replicas respond."""
+        words = ["pair", "resume", "broker-a", *self.login]
+        wait_for(lambda: self.run(words, code=None).returncode == 0, "the end of the pause", 120)
 
     # -- load that proves something --------------------------------------------------------------
 

@@ -20,7 +20,6 @@ from broker_trio.ops.lab.base_cache import base_directory, locked
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.controller import installed
 from tests.fleet.plays import Fleet, booted
-from tests.waiting import wait_for
 
 F = TypeVar("F", bound=Fleet)
 
@@ -65,6 +64,5 @@ def restored(
     with booted(kind.__name__.lower(), counts, copy_of=snapshot) as lab:
         fleet = kind(lab, installed().bundle, directory)
         fleet.wait_until_healthy()
-        resume = ["pair", "resume", "broker-a", *fleet.login]  # fails until all replicas respond
-        wait_for(lambda: fleet.run(resume, code=None).returncode == 0, "the end of the pause", 120)
+        fleet.resume()
         yield fleet
