@@ -36,7 +36,7 @@ async def fill_timelines(mq, servers):
     # A created group that never starts would keep the whole commit log.
     for group in await mq.admin.groups.names():
         if group.startswith("warm-up-"):
-            await mq.admin.groups.delete(group, accept_loss=True)
+            await mq.admin.groups.delete(group, offsets=True, accept_loss=True)
 
 
 async def _fill(calls, server, make_change):
