@@ -100,7 +100,9 @@ def run(running: Monitored, command: str) -> CommandOutput:
 
 def run_with_given_up(running: Monitored, command: str) -> CommandOutput:
     """Fills in the id of a given-up transaction. Without one the command must say so."""
-    listed = json.loads(running.run("transaction", "list", "--json").stdout)["transactions"]
+    listing = running.run("transaction", "list", "--json")
+    assert listing.stdout, listing.stderr
+    listed = json.loads(listing.stdout)["transactions"]
     given_up = [one["message_id"] for one in listed if one["given_up"] or one["orphaned"]]
     if given_up:
         done = running.run(*shlex.split(command)[:-1], given_up[0])
