@@ -117,15 +117,21 @@ def add_part(inventory, text):
     if ".rules/shop.yml" in text:
         (inventory / ".rules").mkdir()
         (inventory / ".rules/shop.yml").write_text(RULES)
+    if "certs/" in text:  # An upgrade step: Grafana's host needs a certificate too.
+        certificates = shutil.copytree(inventory / ".tls", inventory / "certs")
+        shutil.copy(certificates / "ca.pem", certificates / "company-ca.pem")
+        for suffix in (".pem", ".key"):
+            shutil.copy(certificates / f"ca{suffix}", certificates / f"monitor1{suffix}")
     if "prometheus1" in text:
         (inventory / "own.yml").write_text("own: {hosts: {prometheus1: {ansible_host: 10.40.0.5}}}")
 
 
-def test_inventories_of_its_manual_pass_preflight(previous, tmp_path):
+def test_inventories_of_its_manual_pass_preflight(previous, tmp_path, monkeypatch):
     pair = init(tmp_path / "pair", "pair")
     problems = {}
     for name, text in list_documented_parts(previous / "docs"):
-        inventory = shutil.copytree(pair, tmp_path / name)
+        inventory = shutil.copytree(pair, tmp_path / name / "inventory/mine")
+        monkeypatch.chdir(tmp_path / name)  # The manual's paths begin where its commands are typed.
         add_part(inventory, text)
         problems[name] = list_problems(inventory)
     assert len(problems) > 20
