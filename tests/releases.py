@@ -28,6 +28,8 @@ COMMITS: Final = {
     "0.13.0": "ab63a1b3",
 }
 PREVIOUS_VERSION: Final = "0.13.0"
+CONSTRAINTS: Final = "hypercorn<0.19"
+"""Libraries that have changed since a release used them. Up to 0.8.0, it served HTTP with this."""
 
 
 @cache
@@ -44,7 +46,10 @@ def python_with(version: str) -> str:
             shutil.rmtree(environment, ignore_errors=True)
             source = export(COMMITS[version], Path(directory, "source"))
             run("uv", "venv", "--python", sys.executable, environment, cwd=home)
-            run("uv", "pip", "install", "--python", python, source, "cryptography", cwd=home)
+            constraints = Path(directory, "constraints.txt")
+            constraints.write_text(CONSTRAINTS)
+            wanted = ["--constraints", constraints, source, "cryptography"]
+            run("uv", "pip", "install", "--python", python, *wanted, cwd=home)
             (environment / "complete").touch()
     reported = run(python, "-m", "broker_trio", "--version", cwd=home)
     assert version in reported, reported
