@@ -14,6 +14,7 @@ from typing import Final
 from broker_trio import __version__
 from broker_trio.ops.lab.base_cache import cache_directory, locked
 from tests.fleet.controller import export, run
+from tests.groups import OLDEST_PYTHON
 from tests.install.environments import ALONE
 from tests.interop.clusters import Cluster, ServerProcess, Up
 
@@ -30,6 +31,8 @@ COMMITS: Final = {
 PREVIOUS_VERSION: Final = "0.13.0"
 CONSTRAINTS: Final = "hypercorn<0.19"
 """Libraries that have changed since a release used them. Up to 0.8.0, it served HTTP with this."""
+PYTHONS: Final = {"0.7.0": OLDEST_PYTHON}
+"""For releases that do not run on today's Python: this one's TLS fails on 3.15."""
 
 
 @cache
@@ -39,13 +42,14 @@ def python_with(version: str) -> str:
         return sys.executable
     home = cache_directory().with_name("releases")
     home.mkdir(parents=True, exist_ok=True)
-    environment = home / f"{version}-python{platform.python_version()}"
+    environment = home / f"{version}-python{PYTHONS.get(version, platform.python_version())}"
     python = environment / "bin/python"
     with locked(home / "lock"), tempfile.TemporaryDirectory() as directory:
         if not (environment / "complete").exists() or not python.exists():
             shutil.rmtree(environment, ignore_errors=True)
             source = export(COMMITS[version], Path(directory, "source"))
-            run("uv", "venv", "--python", sys.executable, environment, cwd=home)
+            interpreter = PYTHONS.get(version, sys.executable)
+            run("uv", "venv", "--python", interpreter, environment, cwd=home)
             constraints = Path(directory, "constraints.txt")
             constraints.write_text(CONSTRAINTS)
             wanted = ["--constraints", constraints, source, "cryptography"]
