@@ -41,4 +41,4 @@
 - name: Remove the files of the proxy, the console or the canary
   ansible.builtin.include_tasks: stateless/remove.yml
   vars: {server_kind: "{{ stopping.server.kind }}"}
-  when: stopping.server.kind not in ['broker', 'nameserver']
+  when: stopping.server.kind not in ['broker', 'nameserver'] and not stopping.is_moving

@@ -182,8 +182,16 @@ def _list_other_stops(survey: HostSurvey) -> list[DeployedServer]:
         one
         for one in survey.deployed
         if (one.kind == "nameserver" and wanted.get(one.key, one.address) != one.address)
+        or (one.kind == "proxy" and _has_lost_its_address(survey, one, wanted.get(one.key)))
         or (one.kind not in WITH_DATA and one.host not in hosts)
     ]
+
+
+def _has_lost_its_address(survey: HostSurvey, proxy: DeployedServer, wanted: str | None) -> bool:
+    """Such a proxy cannot report its list of nameservers, so the steps would wait for it."""
+    if wanted is None or host_of(wanted) == host_of(proxy.address):
+        return False
+    return survey.find_responding(proxy.address) is None
 
 
 def _list_lost_proxies(survey: HostSurvey) -> list[str]:

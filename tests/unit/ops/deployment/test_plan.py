@@ -107,3 +107,18 @@ def test_a_proxy_stops_first_only_if_its_host_leaves(host: str, is_stopped_first
 def test_a_new_cluster_has_no_steps_and_no_lines() -> None:
     plan = make_plan(HostSurvey(wanted=tuple(TWO_NAMESERVERS)))
     assert (plan.lines, plan.problems, plan.steps, plan.is_settled) == ([], [], [], False)
+
+
+@pytest.mark.parametrize(
+    ("address", "responds", "is_stopped_first"),
+    [("old:1", False, True), ("old:1", True, False), ("p:2", False, False)],
+)
+def test_only_a_proxy_that_has_lost_its_address_stops_before_the_steps(
+    address: str, responds: bool, is_stopped_first: bool
+) -> None:
+    """No step could wait for its report. Any other proxy serves until its own restart."""
+    (nameserver,), proxy = make_nameservers(["ns"]), make_server("proxy", "p")
+    deployed = [deploy(nameserver), deploy(proxy, address=address, is_running=responds)]
+    plan = make_plan(make_survey([nameserver, proxy], deployed))
+    stops = [(one.server.kind, one.is_moving) for one in plan.stops]
+    assert stops == [("proxy", True)] * is_stopped_first
