@@ -278,8 +278,8 @@ class Client:
         once. It can be stored twice only at Apache's brokers, or if that pair stays without a
         master; the option `resend_unknown=False` prevents that.
 
-        If no attempt reaches that durability, the message may be lost. The send then raises
-        `NotDurable`.
+        If no attempt reaches the durability that the broker is configured for, the message may be
+        lost. The send then raises `NotDurable`.
 
         Raises `InvalidArgument` before anything is sent. Raises `NoRoute`, `Unreachable` or
         `BrokerRefused` if the message was not stored, `NoAnswer` if it may have been. After a
