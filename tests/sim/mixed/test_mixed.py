@@ -448,13 +448,15 @@ def a_rollback_stops_no_tag(patch):
 
 
 def offsets_run_ahead(patch):
-    query = ConsumerOffsets.query
+    def add_one(query):
+        def one_more(offsets, group, topic, queue_id):
+            offset = query(offsets, group, topic, queue_id)
+            return offset + 1 if offset >= 0 else offset
 
-    def one_more(offsets, group, topic, queue_id):
-        offset = query(offsets, group, topic, queue_id)
-        return offset + 1 if offset >= 0 else offset
+        return one_more
 
-    patch.setattr(ConsumerOffsets, "query", one_more)
+    for name in ("query", "query_chosen"):  # for the lag, and for consumers
+        patch.setattr(ConsumerOffsets, name, add_one(getattr(ConsumerOffsets, name)))
 
 
 def a_stop_refuses_no_pull(patch):
