@@ -80,10 +80,10 @@ class Sampler:
             return  # It is starting or was killed. A broker that never responds has no counts.
         page, name, counts = response.body, server.label, self._record.counts
         for metric in DAMAGE_METRICS:
-            if value := sum_of(page, metric.encode()):
+            if value := sum_of(page, metric):
                 raise SoakFailed(f"{name} reports damage: {metric} is {value:g}")
-        self._deleted[name][pid] = int(sum_of(page, b"brokertrio_store_expired_files_total"))
+        self._deleted[name][pid] = int(sum_of(page, "brokertrio_store_expired_files_total"))
         counts[f"segments deleted by {name}"] = sum(self._deleted[name].values())
-        if verified_at := sum_of(page, b"brokertrio_store_verified_timestamp_seconds"):
+        if verified_at := sum_of(page, "brokertrio_store_verified_timestamp_seconds"):
             self._verified_at[name].add(verified_at)
         counts[f"scrub passes of {name}"] = len(self._verified_at[name])
