@@ -116,3 +116,9 @@ def test_a_disk_without_a_free_byte_keeps_its_oldest_segment() -> None:
 def test_master_that_saves_a_proposal_still_counts_as_working() -> None:
     """It reported no lease during that fsync, so the old master announced its stale record."""
     assert run("pair_auto_courses", 97007051947992).value.acked > 0
+
+
+@pytest.mark.slow
+def test_send_that_raises_after_it_was_stored_is_traced_as_unconfirmed() -> None:
+    """Its broker's disk failed at the flush, and the checker took that step for invented."""
+    assert run("traces", 241988091).value.acked > 0

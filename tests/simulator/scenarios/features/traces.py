@@ -13,13 +13,12 @@ tests/simulator/invariants.py.
 """
 
 from collections import Counter
-from contextlib import suppress
 from typing import Final
 
 import trio
 
 from broker_trio.client.consume.queues.delivered import Delivered
-from broker_trio.client.errors import ClientError
+from broker_trio.client.errors import ClientError, NotDurable
 from broker_trio.client.events import Event, TracesDropped
 from broker_trio.client.options import OptionNames
 from broker_trio.model.names import TRACE_TOPIC
@@ -63,10 +62,16 @@ async def _tracing(cluster: SimCluster, faults: Faults) -> None:
     )
 
     async def send(number: int, timeout_s: float = 2.0) -> None:
-        with suppress(ClientError):  # a send without a receipt has no step
+        try:
             receipt = await sender.send(TOPIC, str(number), timeout_s=timeout_s)
+        except NotDurable as error:  # A broker has stored it, and no attempt was confirmed.
+            (receipt,) = error.receipts
+            done[receipt.message_id, "sent, unconfirmed"] += 1
+        except ClientError:
+            return  # A send without a receipt has no step.
+        else:
             done[receipt.message_id, "sent"] += 1
-            possible[receipt.message_id, "sent, unconfirmed"] = receipt.attempts - 1
+        possible[receipt.message_id, "sent, unconfirmed"] = receipt.attempts - 1
 
     async def handle(message: Delivered) -> None:
         fails = message.attempt == 1 and int(message.body) % 4 == 0
