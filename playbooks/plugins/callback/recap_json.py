@@ -88,6 +88,8 @@ class CallbackModule(CallbackBase):
             self._end(2, NOBODY)
         if self.run_lock or self.playbook in WITHOUT_LOCK or context.CLIARGS.get("check"):
             return
+        if not run_facts.has_host_variables(play):
+            return
         sources = run_facts.files_with_hosts(play)
         finished = [self._take_lock(path) for path in sorted(set(map(lock_path, sources)))]
         self.run_lock = run_lock.RunLock(self.playbook, finished)

@@ -143,8 +143,10 @@ class CallbackModule(CallbackBase):
             end_run("\n".join(problems))
 
     def v2_playbook_on_play_start(self, play):
-        """Hosts have their variables only from the first play on."""
+        """Hosts have their variables only from the first play on that has a host."""
         if self.has_compared or not run_facts.is_our_play(play):
+            return
+        if not run_facts.has_host_variables(play):
             return
         self.has_compared = True
         variables = play.get_variable_manager().get_vars()

@@ -47,6 +47,11 @@ def has_hosts(play: Any) -> bool:
     return bool(play.get_variable_manager().get_vars()["groups"]["all"])
 
 
+def has_host_variables(play: Any) -> bool:
+    """False while no play has had a host, as under `--limit`. No task has run then."""
+    return "hostvars" in play.get_variable_manager().get_vars()
+
+
 def files_with_hosts(play: Any) -> set[str]:
     """The inventory's files that name a host, once this play has started."""
     variables = play.get_variable_manager().get_vars()

@@ -137,3 +137,15 @@ def test_every_playbook_refuses_two_clusters_in_one_inventory(mine: Path, playbo
     assert "cluster_name differs between hosts: 'orders-prod' on ns1, ns2," in text
     assert "; 'live' on broker-b1." in text
     assert "TASK" not in text
+
+
+@pytest.mark.slow
+def test_variables_are_compared_although_the_first_play_has_no_host(mine: Path) -> None:
+    """`destroy.yml` begins with the hosts of servers, and `--limit` may name only another."""
+    (mine / "host_vars").mkdir(exist_ok=True)
+    (mine / "host_vars/broker-b1.yml").write_text("cluster_name: live\n")
+    words = ("broker_trio.cluster.destroy", "-e", "cluster=live", "--limit", "monitor1")
+    done = play(COLLECTIONS, mine, *words, *NO_SSH)
+    assert done.returncode == 2, done.stdout
+    assert "cluster_name differs between hosts" in done.stdout
+    assert "Callback dispatch" not in done.stdout
