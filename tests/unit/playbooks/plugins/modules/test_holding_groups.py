@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from broker_trio import MessageQueue
 from broker_trio.client import blocking
 from tests.install.environments import ALONE
 from tests.releases import PREVIOUS_VERSION, python_with, running
@@ -95,8 +96,12 @@ def test_commands_of_the_previous_release_find_the_groups_of_its_cluster(tmp_pat
             lines: list[str] = run("rmq_holding_groups", host, time=clock)["lines"]
             return lines[1:]
 
-        mq.send("orders", "read", ordering_key="k")
-        for group in ("abandoned", "deleted", "slow"):
+        read = mq.send("orders", "read", ordering_key="k")
+        # This group pulls nothing, since one that has consumed in the last minute is left out.
+        type_command("group", "create", "abandoned")
+        queue = MessageQueue("orders", read.broker_name, read.queue_id)
+        mq.wait(mq.client.pull("abandoned").commit, queue, 1)
+        for group in ("deleted", "slow"):
             type_command("consume", "orders", "--group", group, "--from-first")
         type_command("group", "delete", "deleted", "--keep-offsets", "--yes")
         with mq.subscribe("orders", group="slow"):
