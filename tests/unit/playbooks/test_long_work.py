@@ -117,7 +117,7 @@ def test_a_start_is_awaited_while_its_recovery_progresses(tmp_path):
     )
     with serve_readiness(pages) as http:
         common = {"http": http, "patience": 3, "program": write_script(tmp_path / "program", "")}
-        service = {**common, "stamp": str(tmp_path / "stamp"), "release": "1"}
+        service = {**common, "release": "1"}
         shown, (quick, slow, stalled, unready) = play(
             tmp_path,
             *(("rmq_service", {**service, "unit": seconds}) for seconds in ("0", "8", "100")),
@@ -125,7 +125,7 @@ def test_a_start_is_awaited_while_its_recovery_progresses(tmp_path):
         )
     assert starts.read_text().split() == ["0", "8", "100"]
     assert quick == slow
-    assert (slow["changed"], slow["failed"], slow["stale"]) == (True, False, False)
+    assert (slow["changed"], slow["failed"]) == (True, False)
     assert re.search(r"recovering \(scanning, 20 %, about \d+ s left\)", shown)
     for result in (stalled, unready):
         assert "recovering (scanning, 50 %" in result["msg"]

@@ -288,14 +288,14 @@ def test_lost_monitor_does_not_fail_preflight_and_a_new_one_is_judged(tmp_path: 
     here = {"ansible_host": "127.0.0.1", "ansible_connection": "local", "ansible_become": False}
     monitors = {
         "lost": {"ansible_host": "127.0.0.2", "ansible_ssh_executable": str(ssh)},
-        "new": {**here, "prometheus_port": 0},
+        "new": here,
     }
     common = {"cluster_name": "c", "allow_insecure_listen": True, "broker_name": "b"}
     common |= {"base_firewall": False, "check_connections": False}
     inventory = {group: {"hosts": {"one": here}} for group in ("nameservers", "brokers")}
     inventory |= {"monitors": {"hosts": monitors}, "all": {"vars": common}}
     with socket.create_server(("127.0.0.1", 0)) as other:
-        port = monitors["new"]["prometheus_port"] = other.getsockname()[1]
+        port = common["prometheus_port"] = other.getsockname()[1]
         (tmp_path / "hosts.yml").write_text(yaml.safe_dump(inventory))
         words = ("ansible-playbook", "-i", str(tmp_path / "hosts.yml"), "playbooks/preflight.yml")
         lost, new = (ansible(*words, "--limit", host) for host in monitors)
