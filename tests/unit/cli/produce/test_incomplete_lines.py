@@ -6,6 +6,9 @@ import pytest
 
 from broker_trio.model.codes import RequestCode, ResponseCode
 
+DEADLINE = "1"
+"""Seconds, in which even a busy machine gets the response to the first attempt."""
+
 
 def respond_late(cluster, count):
     """The next `count` sends are stored, but the slave does not confirm them."""
@@ -31,16 +34,18 @@ def test_incomplete_line_is_sent_again_before_the_next(cluster, run):
     assert [body for _, _, body, _ in cluster.stored] == [b"a", b"a", b"b"]
 
 
+@pytest.mark.medium
 def test_line_that_stays_incomplete_prints_no_receipt_that_looks_like_a_success(cluster, run):
     respond_late(cluster, 1_000)
-    result = run("produce", "orders", "--deadline", "0.05", stdin="a\n", code=5)
+    result = run("produce", "orders", "--deadline", DEADLINE, stdin="a\n", code=5)
     assert "offset" not in result.stdout
 
 
+@pytest.mark.medium
 def test_line_that_stays_incomplete_has_a_receipt_and_an_unknown_outcome(cluster, run, tmp_path):
     respond_late(cluster, 1_000)
     rejected = tmp_path / "rejected"
-    words = ("produce", "orders", "--json", "--deadline", "0.05", "--rejected", str(rejected))
+    words = ("produce", "orders", "--json", "--deadline", DEADLINE, "--rejected", str(rejected))
     result = run(*words, stdin="a\n", code=5)
     assert json.loads(result.stdout.splitlines()[0])["status"] == "FLUSH_SLAVE_TIMEOUT"
     assert "unknown: line 1: message " in result.stderr
@@ -48,6 +53,7 @@ def test_line_that_stays_incomplete_has_a_receipt_and_an_unknown_outcome(cluster
     assert not rejected.exists()
 
 
+@pytest.mark.medium
 def test_each_line_of_a_batch_that_stays_incomplete_has_its_receipt(cluster, run):
     store = cluster._store
 
@@ -58,7 +64,7 @@ def test_each_line_of_a_batch_that_stays_incomplete_has_its_receipt(cluster, run
         return response
 
     cluster._store = store_late_from_first_batch
-    result = run("produce", "orders", "--json", "--deadline", "0.05", stdin="a\n" * 34, code=5)
+    result = run("produce", "orders", "--json", "--deadline", DEADLINE, stdin="a\n" * 34, code=5)
     statuses = [json.loads(line)["status"] for line in result.stdout.splitlines()]
     assert statuses == ["SUCCESS"] * 32 + ["FLUSH_SLAVE_TIMEOUT"] * 2
     assert "unknown: lines 33 to 34: " in result.stderr
@@ -79,9 +85,10 @@ def test_line_without_a_response_is_sent_again_only_on_request(cluster, run, fla
     assert len(cluster.stored) == len(flags)
 
 
+@pytest.mark.medium
 def test_single_message_that_stays_incomplete_has_an_unknown_outcome(cluster, run):
     respond_late(cluster, 1_000)
-    result = run("message", "send", "orders", "a", "--timeout", "0.05", code=5)
+    result = run("message", "send", "orders", "a", "--timeout", DEADLINE, code=5)
     assert "may be lost: FLUSH_SLAVE_TIMEOUT" in result.output
     assert "broker-trio doctor" in result.output
 
