@@ -43,7 +43,9 @@ CREATED_ONLINE = 100_000
 SENT_AT_ONCE = 500
 KEY = b"K" * 32
 LITE_NAME = b"N" * 32
-PLAIN_FRAME = frame(1, body=bytes(64), properties="UNIQ_KEY\x01{key}\x02", key=KEY.decode())
+PLAIN_FRAME = frame(
+    1, topic="plain", body=bytes(64), properties="UNIQ_KEY\x01{key}\x02", key=KEY.decode()
+)
 LITE_PROPERTIES = f"UNIQ_KEY\x01{KEY.decode()}\x02__LITE_TOPIC\x01{LITE_NAME.decode()}\x02"
 LITE_FRAME = frame(1, body=bytes(64), properties=LITE_PROPERTIES)
 
