@@ -1,5 +1,6 @@
 """Leaves a transaction undecided until its broker gives it up."""
 
+import json
 from typing import Final
 
 from broker_trio.client import blocking
@@ -8,6 +9,7 @@ from tests.interop import raw
 from tests.interop.breakable import Site
 from tests.interop.faults.fault import AlertFault, let_go, repeating
 from tests.interop.pairs import PROBE
+from tests.waiting import wait_for
 
 HALF: Final = {**PROBE, "topic": "orders", "properties": "TRAN_MSG\x01true\x02PGROUP\x01unsure\x02"}
 
@@ -21,12 +23,25 @@ def leave_undecided(site: Site) -> None:
     site.held.enter_context(repeating(send, 2.0))
 
 
+def fix_the_check(site: Site) -> None:
+    """Without a producer that decides, the last transactions would wait, and their alert too."""
+
+    def are_decided() -> bool:
+        listed = json.loads(site.watch.run("transaction", "list", "--json").stdout)
+        return all(one["given_up"] for one in listed["transactions"])
+
+    let_go(site)
+    with blocking.connect(site.pair.nameserver.address) as mq:
+        mq.answer_checks("orders", lambda _message: False, group="unsure")
+        wait_for(are_decided, "the rollbacks", 120)
+
+
 TRANSACTIONS: Final = {
     "undecided": AlertFault(
         "a producer sends half messages, and responds to checks that it does not know",
         raises={"TransactionsUnanswered", "TransactionsGivenUp"},
         do=leave_undecided,
-        undo=let_go,
+        undo=fix_the_check,
         finds={"TransactionsUnanswered": "unsure", "TransactionsGivenUp": "given up"},
     ),
 }
