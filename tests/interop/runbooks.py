@@ -98,11 +98,15 @@ def run(running: Monitored, command: str) -> CommandOutput:
     return judge_output(command, done, frozenset(allowed))
 
 
-def run_with_given_up(running: Monitored, command: str) -> CommandOutput:
-    """Fills in the id of a given-up transaction. Without one the command must say so."""
+def list_transactions(running: Monitored) -> list[dict]:
     listing = running.run("transaction", "list", "--json")
     assert listing.stdout, listing.stderr
-    listed = json.loads(listing.stdout)["transactions"]
+    return json.loads(listing.stdout)["transactions"]
+
+
+def run_with_given_up(running: Monitored, command: str) -> CommandOutput:
+    """Fills in the id of a given-up transaction. Without one the command must say so."""
+    listed = list_transactions(running)
     given_up = [one["message_id"] for one in listed if one["given_up"] or one["orphaned"]]
     if given_up:
         done = running.run(*shlex.split(command)[:-1], given_up[0])

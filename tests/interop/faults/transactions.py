@@ -1,6 +1,5 @@
 """Leaves a transaction undecided until its broker gives it up."""
 
-import json
 from typing import Final
 
 from broker_trio.client import blocking
@@ -9,6 +8,7 @@ from tests.interop import raw
 from tests.interop.breakable import Site
 from tests.interop.faults.fault import AlertFault, let_go, repeating
 from tests.interop.pairs import PROBE
+from tests.interop.runbooks import list_transactions
 from tests.waiting import wait_for
 
 HALF: Final = {**PROBE, "topic": "orders", "properties": "TRAN_MSG\x01true\x02PGROUP\x01unsure\x02"}
@@ -26,14 +26,13 @@ def leave_undecided(site: Site) -> None:
 def fix_the_check(site: Site) -> None:
     """Without a producer that decides, the last transactions would wait, and their alert too."""
 
-    def are_decided() -> bool:
-        listed = json.loads(site.watch.run("transaction", "list", "--json").stdout)
-        return all(one["given_up"] for one in listed["transactions"])
+    def are_only_given_up_left() -> bool:
+        return all(one["given_up"] for one in list_transactions(site.watch))
 
     let_go(site)
     with blocking.connect(site.pair.nameserver.address) as mq:
         mq.answer_checks("orders", lambda _message: False, group="unsure")
-        wait_for(are_decided, "the rollbacks", 120)
+        wait_for(are_only_given_up_left, "the rollbacks", 120)
 
 
 TRANSACTIONS: Final = {

@@ -457,10 +457,14 @@ def test_cluster_page_shows_a_failover_and_the_missing_replica(page, shop):
     while page.goto("/") and not page.locator(".chart").count():  # the first minute must end
         page.wait_for_timeout(500)
     os.kill(master["pid"], signal.SIGKILL)
-    while page.goto("/") and "broker-a/2 on 127.0.0.1 took over" not in page.inner_text("main"):
-        page.wait_for_timeout(500)
-    # That page may have read the pair's state a moment before the event.
-    wait_for(lambda: page.goto("/") and "1 of 2" in page.inner_text("main"), "one copy", 120)
+
+    def shows_failover():
+        """A page may read the pair's state a moment before the event, so wait for both."""
+        page.goto("/")
+        shown = page.inner_text("main")
+        return "broker-a/2 on 127.0.0.1 took over" in shown and "1 of 2" in shown
+
+    wait_for(shows_failover, "the failover, and one copy", 120)
     text = page.inner_text("main")
     assert "broker-b/2 on 127.0.0.1 became the master" in text
     assert f"down\nbroker-a/1\n{master['address']}" in text

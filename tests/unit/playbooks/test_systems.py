@@ -295,7 +295,8 @@ def test_lost_monitor_does_not_fail_preflight_and_a_new_one_is_judged(tmp_path: 
     inventory = {group: {"hosts": {"one": here}} for group in ("nameservers", "brokers")}
     inventory |= {"monitors": {"hosts": monitors}, "all": {"vars": common}}
     with socket.create_server(("127.0.0.1", 0)) as other:
-        port = common["prometheus_port"] = other.getsockname()[1]
+        port = other.getsockname()[1]
+        common["prometheus_port"] = port
         (tmp_path / "hosts.yml").write_text(yaml.safe_dump(inventory))
         words = ("ansible-playbook", "-i", str(tmp_path / "hosts.yml"), "playbooks/preflight.yml")
         lost, new = (ansible(*words, "--limit", host) for host in monitors)
