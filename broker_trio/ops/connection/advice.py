@@ -36,11 +36,7 @@ from broker_trio.client.errors import TlsRefused as ClientTlsRefused
 from broker_trio.client.routes.calls import NO_NAMESERVER
 from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.errors import BrokerTrioError, RemoteProtocolError
-from broker_trio.ops.connection.default_nameservers import (
-    ENVIRONMENT,
-    unasked_nameservers,
-    why_these,
-)
+from broker_trio.ops.connection.default_nameservers import ENVIRONMENT, why_these
 from broker_trio.ops.errors import (
     Failure,
     NobodyReached,
@@ -228,7 +224,7 @@ def nameserver_option(target: "ClusterTarget") -> str:
     """The options that lead the next command to this cluster; empty where it needs none."""
     if target.identity_words:
         return f"{option_for(target.nameservers)} {shlex.join(target.identity_words)}"
-    return "" if target.nameservers == unasked_nameservers() else option_for(target.nameservers)
+    return "" if target.is_default else option_for(target.nameservers)
 
 
 def option_for(nameservers: tuple[str, ...]) -> str:

@@ -1,7 +1,9 @@
 """Names the cluster that a command asks, and the identity with which it asks."""
 
 from dataclasses import dataclass, field
+from functools import cached_property
 
+from broker_trio.ops.connection.default_nameservers import unasked_nameservers
 from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.remoting.client import Connect, connect_tcp
 
@@ -13,7 +15,7 @@ class CommandProgress:
     has_changed: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ClusterTarget:
     """The cluster to connect to, and the timeout of a request. `connect` defaults to TCP."""
 
@@ -23,6 +25,14 @@ class ClusterTarget:
     identity: CommandIdentity = field(default_factory=CommandIdentity)
     identity_words: tuple[str, ...] = ()  # the options that give another command this identity
     progress: CommandProgress = field(default_factory=CommandProgress, compare=False)
+
+    @cached_property
+    def is_default(self) -> bool:
+        """Whether a command without `-n` asks these nameservers.
+
+        It is cached because finding out reads files, and one report may advise a thousand commands.
+        """
+        return self.nameservers == unasked_nameservers()
 
     @property
     def connecting(self) -> Connect:

@@ -1,11 +1,14 @@
 """A command that is told no nameserver asks those that this host's own servers name."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from broker_trio.ops.connection import default_nameservers as here
+from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.default_nameservers import ENVIRONMENT
+from broker_trio.ops.connection.target import ClusterTarget
 from tests.unit.cli.commands import Run
 from tests.unit.cli.fake_cluster import NAMESERVER
 
@@ -89,6 +92,18 @@ def test_unreadable_config_directory_is_reported(
     source, advice = here.why_these((here.DEFAULT_NAMESERVER,))
     assert source == f"cannot read this host's nameservers: {config_directory}: Permission denied"
     assert advice == "run the same command as root"
+
+
+def test_advice_for_many_groups_reads_the_hosts_files_once(
+    config_directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put(config_directory, broker_a_1=BROKER_FILE)
+    target = ClusterTarget(here.default_nameservers(), timeout_s=1)
+    read_text = Mock(wraps=here.read_text)
+    monkeypatch.setattr(here, "read_text", read_text)
+    commands = [f"broker-trio group why g{number}" for number in range(3)]
+    assert [next_command(command, target) for command in commands] == commands
+    read_text.assert_called_once()
 
 
 def test_commands_go_there(run: Run, config_directory: Path) -> None:
