@@ -28,6 +28,7 @@ from broker_trio.wire.bodies.topic_config import TopicConfigList
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.bench.harness import machine
 from tests.bench.harness.servers import OurCluster
+from tests.speed import slowness
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.bench
@@ -35,6 +36,7 @@ SIZE = 1_000
 LIST = 100  # entries of one request that fills a table
 QUEUES = 4
 ROUNDS = 3
+CPU_MS_MAX = 300
 PAGES = (
     "/", "/topics", "/topics?sort=messages&page=9", "/topics/t0", "/topics/t0/messages",
     "/message?id={small}", "/groups", "/groups/g0", "/dead-letters", "/timers", "/transactions",
@@ -138,5 +140,6 @@ def test_pages_are_fast_and_the_console_is_small(tmp_path):
         cpu_ms = {path: measure_cpu_ms(url + path.format(**ids), pids) for path in (*PAGES, *HEAVY)}
         with ThreadPoolExecutor(8) as browsers:
             list(browsers.map(get, [url + path.format(**ids) for path in (*HEAVY, *PAGES)]))
-        assert {path: cpu_ms[path] for path in PAGES if cpu_ms[path] > 300} == {}
+        limit_ms = CPU_MS_MAX * slowness()
+        assert {path: cpu_ms[path] for path in PAGES if cpu_ms[path] > limit_ms} == {}
         assert round(machine.memory_mb(console.pid, "VmHWM")) <= 80
