@@ -10,7 +10,7 @@ from broker_trio.cli.servers.config_example import read_comments, struct_of, tom
 from tests.docs.markdown import codes, page_of, paragraphs, prose, table
 
 INTRODUCTION = """\
-Every setting of brokers, nameservers, proxies and the console, with its default.
+Every setting of brokers, nameservers, proxies, the console and the canary, with its default.
 A name ends in its unit.
 [Configuration](../configuration.md) explains the files, the values and the environment variables.
 In an [inventory](../operating/inventory.md), put them into `broker_settings` or \
@@ -39,7 +39,7 @@ def rows(config: msgspec.Struct) -> Iterator[list[str]]:
 
 def page() -> str:
     blocks, seen, of_broker = [INTRODUCTION], [], []
-    for role in ("broker", "nameserver", "proxy", "console"):
+    for role in ("broker", "nameserver", "proxy", "console", "canary"):
         for name, config in sections(struct_of(role)()):
             blocks.append(f"### `[{name}]`" if name else f"## {role.capitalize()}")
             if (name, config) in seen:
