@@ -65,8 +65,9 @@ grafana_admin_password: "{{ vault_grafana_admin_password }}"
 # The playbook site creates these topics and consumer groups, and changes them if they differ.
 topics:
   - {name: orders, queues: 8}
-groups_of_consumers:
-  - {name: billing, retries: 16}
+# List only groups that will be consumed: brokers keep every message that a group waits for.
+# groups_of_consumers:
+#   - {name: billing, retries: 16}
 """)
 WITH_BALANCER: Final = string.Template("""\
 # Each pair has a port of a load balancer: broker_balancer in hosts.yml. It connects from these:

@@ -57,6 +57,11 @@ def test_options_give_a_secured_inventory_without_problems(tmp_path: Path) -> No
     assert hosts.say("ns1", "base", "accounts[0].secret") == secret
 
 
+def test_new_inventory_has_no_example_group_that_would_fill_the_disk(tmp_path: Path) -> None:
+    assert init(tmp_path / "shop", *SMALL).exit_code == 0
+    assert Rendered(tmp_path / "shop").say("ns1", "base", "groups_of_consumers | default([])") == []
+
+
 def test_a_third_replica_is_offered_with_its_cost_and_can_be_named(tmp_path: Path) -> None:
     offered = init(tmp_path / "two", "--nameservers=10.0.0.1", "--broker=10.0.0.4,10.0.0.5")
     assert "--broker MASTER,SLAVE,LEARNER keeps two, with 50 % more disk" in offered.stdout

@@ -33,5 +33,6 @@ broker_settings:
 topics:
   - {name: orders, queues: 8}
   - {name: invoices, queues: 4}
-groups_of_consumers:
-  - {name: billing, retries: 16}
+# List only groups that will be consumed: brokers keep every message that a group waits for.
+# groups_of_consumers:
+#   - {name: billing, retries: 16}
