@@ -27,6 +27,7 @@ LAB: Final = HostCounts(pairs=1, nameservers=1)
 VM: Final = "broker-a1"
 CONTAINER: Final = "broker-a0"
 RATE: Final = 5
+DRILL_RATE: Final = 2
 LONG_TIMEOUTS: Final = ("--wait=120", "--timeout=15")
 LEASE: Final = {"heartbeat_ms": 3_000, "lease_ms": 20_000}
 REPLICATION: Final = LEASE | {"slave_timeout_ms": 10_000, "takeover_after_ms": 30_000}
@@ -73,6 +74,19 @@ def fleet(vm, bundle, tmp_path_factory) -> Iterator[Compact]:
     with silent_proxy(vm.lab):
         fleet.play("site")
         yield fleet
+
+
+@pytest.fixture
+def unmonitored(fleet: Compact) -> Iterator[None]:
+    """Leave the VM's CPU to a drill, which aborts if a send takes two seconds before its fault.
+
+    Emulated, a master takes 40 % of a CPU when idle, and 5 % more for each send a second. The
+    drill polls it too, while Ansible works on the VM for a minute.
+    """
+    units = "broker-trio-canary prometheus"
+    fleet.lab.ssh("ns1", f"systemctl stop {units}")
+    yield
+    fleet.lab.ssh("ns1", f"systemctl start {units}")
 
 
 def healthy_master(fleet: Compact) -> str:
@@ -149,15 +163,19 @@ def test_reboot_under_load_loses_nothing_and_leaves_site_nothing_to_change(fleet
     assert fleet.play("site").changed_tasks == set()
 
 
+@pytest.mark.usefixtures("unmonitored")
 def test_kill_master_passes_on_the_vm(fleet):
     make_master(fleet, VM)
-    report = drilled(fleet, "kill_master", drill_rate=RATE, drill_prometheus="", drill_revert=600)
+    report = drilled(
+        fleet, "kill_master", drill_rate=DRILL_RATE, drill_prometheus="", drill_revert=600
+    )
     checks = found_in(report)
     assert all(checks.values()), checks
     assert healthy_master(fleet) == CONTAINER
     assert left(fleet) == []
 
 
+@pytest.mark.usefixtures("unmonitored")
 def test_revert_timer_starts_the_broker_when_the_controller_is_dead(fleet, vm):
     def broker_state():
         return vm.shell(f"systemctl show --value -p ActiveState {UNITS[VM]}")
@@ -166,7 +184,7 @@ def test_revert_timer_starts_the_broker_when_the_controller_is_dead(fleet, vm):
     # This drill leaves the master down for a minute, so the play cannot have healed it.
     play, log = fleet.begin(
         "drills/old_master_returns", pair="broker-a", confirm=CLUSTER, drill_prometheus="",
-        drill_rate=RATE, drill_steady=3, drill_revert=90,
+        drill_rate=DRILL_RATE, drill_steady=3, drill_revert=90,
     )  # fmt: skip
     try:
         wait_for(lambda: play.poll() is not None or broker_state() == "failed", "the kill", WAIT_S)
