@@ -10,6 +10,7 @@ from click.testing import CliRunner, Result
 from broker_trio.cli.main import cli
 from tests.unit.playbooks.inventories import SETTINGS
 from tests.unit.playbooks.rendered import Rendered
+from tests.unit.playbooks.tasks import example
 
 SMALL = ("--nameservers", "10.0.0.1", "--broker", "10.0.0.1")
 
@@ -57,9 +58,12 @@ def test_options_give_a_secured_inventory_without_problems(tmp_path: Path) -> No
     assert hosts.say("ns1", "base", "accounts[0].secret") == secret
 
 
-def test_new_inventory_has_no_example_group_that_would_fill_the_disk(tmp_path: Path) -> None:
-    assert init(tmp_path / "shop", *SMALL).exit_code == 0
-    assert Rendered(tmp_path / "shop").say("ns1", "base", "groups_of_consumers | default([])") == []
+def test_no_inventory_to_start_from_has_a_group_that_would_fill_the_disk(tmp_path: Path) -> None:
+    done = init(tmp_path / "shop", "--nameservers=10.0.0.1", "--broker=10.0.0.4,10.0.0.5")
+    assert done.exit_code == 0
+    for hosts in (Rendered(tmp_path / "shop"), example()):
+        assert hosts.say("ns1", "base", "topics[0].name") == "orders"
+        assert hosts.say("ns1", "base", "groups_of_consumers | default([])") == []
 
 
 def test_a_third_replica_is_offered_with_its_cost_and_can_be_named(tmp_path: Path) -> None:

@@ -80,6 +80,7 @@ class Rendered:
 
     def say(self, host: str, role: str, expression: str, **more: Any) -> Any:
         """What an expression is worth in a role on a host, with all that a play's files add."""
+        assert self.inventory.get_host(host), f"the inventory has no host {host}"
         play, task = self.role(role)
         found = self.variables.get_vars(play=play, host=self.inventory.get_host(host), task=task)
         more = {"ansible_check_mode": False, **more}
