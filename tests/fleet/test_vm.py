@@ -83,10 +83,12 @@ def unmonitored(fleet: Compact) -> Iterator[None]:
     Emulated, a master takes 40 % of a CPU when idle, and 5 % more for each send a second. The
     drill polls it too, while Ansible works on the VM for a minute.
     """
-    units = "broker-trio-canary prometheus"
-    fleet.lab.ssh("ns1", f"systemctl stop {units}")
+    units = ("broker-trio-canary", "prometheus")
+    for unit in units:
+        fleet.unit("stop", "ns1", unit)
     yield
-    fleet.lab.ssh("ns1", f"systemctl start {units}")
+    for unit in units:
+        fleet.unit("start", "ns1", unit)
 
 
 def healthy_master(fleet: Compact) -> str:
